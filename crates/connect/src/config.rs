@@ -60,15 +60,18 @@ const OFFSET_FILE: Setting = Setting::text(
     "offset.storage.file.filename",
     "The file of the sources' offsets. With it, and without config.storage.topic, the worker is standalone.",
 );
-const SESSION: Setting =
-    number("session.timeout.ms", "10000", "The group removes a worker that is silent for so long.");
+const SESSION: Setting = number(
+    "session.timeout.ms",
+    "6000",
+    "The group removes a worker that is silent for so long. The default becomes 10000 if the brokers reject 6000, or if heartbeat.interval.ms is above 2000.",
+);
 const HEARTBEAT: Setting =
     number("heartbeat.interval.ms", "500", "A worker learns of a rebalance within this time.");
 const REBALANCE: Setting =
     number("rebalance.timeout.ms", "60000", "A worker must join a rebalance within this time.");
 const DELAY: Setting = number(
     "scheduled.rebalance.max.delay.ms",
-    "5000",
+    "0",
     "The tasks of a worker that has vanished wait so long for its return. A clean stop hands them over at once.",
 )
 .between(0, i32::MAX as i64);
@@ -186,10 +189,18 @@ const FAREWELL_TIME_MIN: Duration = Duration::from_secs(5);
 /// A write to the worker's topics may take so long, or `request.timeout.ms` if that is longer.
 const WRITE_TIME_MIN: Duration = Duration::from_secs(30);
 
+/// Java's default. It replaces ours where that is too short.
+const LONGER_SESSION: Duration = Duration::from_secs(10);
+
+/// The default session has room for at least so many heartbeats.
+const HEARTBEATS_IN_SESSION: u32 = 3;
+
 /// The timers of the workers' group.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timers {
     pub session: Duration,
+    /// The worker takes this session if the brokers reject the default one.
+    pub longer_session: Option<Duration>,
     pub heartbeat: Duration,
     pub rebalance: Duration,
     /// The tasks of a vanished worker wait so long for its return.
@@ -248,8 +259,13 @@ impl WorkerConfig {
         client.extend(properties.clone().into_iter().filter(|(name, _)| is_of_client(name)));
 
         let time = |setting| Duration::from_millis(settings.number(setting).unsigned_abs());
+        let is_default = properties.get(SESSION.name).is_none_or(|it| it.trim().is_empty());
+        let mut longer_session = is_default.then_some(LONGER_SESSION);
+        let is_too_short = time(HEARTBEAT) * HEARTBEATS_IN_SESSION > time(SESSION);
+        let session = longer_session.take_if(|_| is_too_short).unwrap_or(time(SESSION));
         let timers = Timers {
-            session: time(SESSION),
+            session,
+            longer_session,
             heartbeat: time(HEARTBEAT),
             rebalance: time(REBALANCE),
             delay: time(DELAY),
@@ -357,8 +373,8 @@ fn unreachable(settings: &Settings) -> Option<String> {
     settings.list(LISTENERS).is_empty().then(|| {
         format!(
             "{name} is set, but the worker listens on 127.0.0.1 alone, where neither other machines nor a container's \
-             published port reach it: set listeners=http://0.0.0.0:{port} (CONNECT_LISTENERS), with a login or with \
-             authentication.method=OPEN (CONNECT_AUTHENTICATION_METHOD)"
+             published port reach it: set listeners=http://0.0.0.0:{port} (CONNECT_LISTENERS), and set \
+             authentication.method (CONNECT_AUTHENTICATION_METHOD) to KAFKA for a login, or to OPEN for none"
         )
     })
 }
@@ -452,6 +468,20 @@ mod tests {
     fn the_default_topics_follow_the_group() {
         let topic = |lines| WorkerConfig::from_properties(properties(lines)).unwrap().offset_topic;
         assert_eq!([topic(""), topic("group.id=shop")], ["connect-offsets", "shop-offsets"]);
+    }
+
+    #[test]
+    fn tasks_move_within_ten_seconds_unless_the_settings_say_otherwise() {
+        for (lines, expected) in [
+            ("", (6, Some(10), 0)),
+            ("heartbeat.interval.ms=8000", (10, None, 0)),
+            ("session.timeout.ms=6000 scheduled.rebalance.max.delay.ms=5000", (6, None, 5)),
+        ] {
+            let Timers { session, longer_session, delay, .. } =
+                WorkerConfig::from_properties(properties(lines)).unwrap().timers;
+            let longer = longer_session.map(|it| it.as_secs());
+            assert_eq!((session.as_secs(), longer, delay.as_secs()), expected, "{lines}");
+        }
     }
 
     #[test]

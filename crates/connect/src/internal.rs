@@ -1,6 +1,7 @@
 //! Items for Headwater's own programs. They may change in any release.
 
 use crate::Worker;
+pub use crate::rest::ROUTES;
 
 /// If a config names one of `classes` and the worker lacks it, the error ends with `advice`.
 pub fn advise_if_missing(worker: &mut Worker, classes: &'static [&'static str], advice: String) {

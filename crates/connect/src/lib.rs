@@ -54,6 +54,7 @@
 //! - An offset moves only after Kafka or the sink has all earlier records and dead letters.
 //! - A member stops the tasks that it gives up before it rejoins.
 //! - Only the leader writes configs.
+//! - A task asks its `task/guard.rs` before it first uses a topic, a group or a subject.
 //! - `herder/plan.rs`, `herder/reconcile.rs`, `task/ledger.rs` and `task/start.rs` do no I/O.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]

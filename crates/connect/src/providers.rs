@@ -59,17 +59,25 @@ impl Providers {
         config.iter().map(resolve).collect()
     }
 
-    /// Texts such as `${topic}` are no references, and stay.
+    pub(crate) fn has_reference(&self, text: &str) -> bool {
+        let mut heads = text.split_inclusive('}').filter_map(|it| it.strip_suffix('}'));
+        heads.any(|head| self.reference(head).is_some())
+    }
+
+    /// Splits a text before a `}` into its start, a provider's name and the place of the value. Texts such as
+    /// `${topic}` are no references.
+    fn reference<'a>(&self, head: &'a str) -> Option<(&'a str, &'a str, &'a str)> {
+        let (before, inner) = head.rsplit_once("${")?;
+        let (name, place) = inner.split_once(':')?;
+        let is_name = name.starts_with(|it: char| it.is_ascii_alphabetic())
+            && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
+        (is_name || self.0.contains_key(name)).then_some((before, name, place))
+    }
+
     fn replace(&self, mut text: &str, room: &mut usize) -> Result<String, String> {
         let mut replaced = String::new();
         while let Some((head, after)) = text.split_once('}') {
-            let reference = head.rsplit_once("${").and_then(|(before, inner)| {
-                let (name, place) = inner.split_once(':')?;
-                let is_name = name.starts_with(|it: char| it.is_ascii_alphabetic())
-                    && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
-                (is_name || self.0.contains_key(name)).then_some((before, name, place))
-            });
-            match reference {
+            match self.reference(head) {
                 Some((before, name, place)) => {
                     let value = self.0.get(name).ok_or_else(|| missing(name))?.value(place)?;
                     *room = room.checked_sub(value.len()).ok_or_else(|| {

@@ -1,13 +1,13 @@
 //! A worker: its connectors, its start and its stop.
 
 use crate::builtin::{FileSink, FileSource, Generator};
-use crate::config::{WorkerConfig, joined};
-use crate::connector_config::Checked;
+use crate::config::{Mode, WorkerConfig, joined};
 use crate::error::StartError;
 use crate::herder::{Crew, Herder, TargetState};
+use crate::offsets::OffsetFile;
 use crate::plugins::Plugins;
 use crate::rest::Loggers;
-use crate::task::{Clients, Environment, Runtime};
+use crate::task::{Environment, Runtime};
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
 use headwater_connector::{Definition, Finding, Properties, Sink, Source};
@@ -101,18 +101,14 @@ impl Worker {
         if checked.errors.is_empty() { Ok(checked.warnings) } else { Err(checked.errors) }
     }
 
-    /// Checks the worker's settings for the clients of its tasks, as a start does. It gives the warnings.
+    /// Checks the worker's settings for its tasks and its offset file, as a start does. It gives the warnings.
     #[doc(hidden)]
     pub fn check_clients(&self) -> Result<Vec<String>, String> {
         let worker = Environment::new(&self.config).map_err(|it| joined(&it))?;
-        let mut checked = Checked::default();
-        Clients::new(&worker, &Properties::new(), false, &mut checked);
-        match checked.errors.is_empty() {
-            true => {
-                Ok(checked.warnings.iter().map(|it| worker.secrets.hide(&it.to_string())).collect())
-            }
-            false => Err(worker.secrets.hide(&joined(&checked.errors))),
+        if let Mode::Standalone { offset_file } = &self.config.mode {
+            OffsetFile::check(offset_file).map_err(|it| it.to_string())?;
         }
+        worker.check_defaults()
     }
 
     /// Runs until Ctrl-C or SIGTERM, and then stops cleanly.
@@ -218,7 +214,7 @@ impl RunningWorker {
         })??;
         for (connector, state) in connectors {
             let name = connector.get("name").map(|it| it.trim().to_owned()).unwrap_or_default();
-            let created = self.herder.put(&name, connector, false, state).await;
+            let created = self.herder.put(&name, connector, None, false, state).await;
             created
                 .map_err(|it| StartError::new(format_args!("connector '{name}': {it}"), true))?;
         }

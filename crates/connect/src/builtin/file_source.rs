@@ -31,7 +31,8 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 const FILE: Setting =
     Setting::text("file", "The file to read. The worker must allow its folder.").required();
-const TOPIC: Setting = Setting::text("topic", "The topic that gets the lines.").required();
+pub(super) const TOPIC: Setting =
+    Setting::text("topic", "The topic that gets the lines.").required();
 const BATCH: Setting = Setting::new("batch.size", Kind::Int, "The most lines in one batch.")
     .or("2000")
     .between(1, i32::MAX as i64);

@@ -1,5 +1,7 @@
 //! A source of sample data. Each record follows from its number and the seed alone.
 
+use super::datagen::Quickstart;
+use crate::connector_config::CLASS;
 use headwater_connector::{
     Batch, ByteString, Connector, Data, Error, Json, Kind, Record, Setting, Settings, Source,
     SourceContext, async_trait, json,
@@ -8,7 +10,7 @@ use headwater_formats::{Decimal, FormatError, Schema, SchemaBuilder, Type, Value
 use headwater_types::SplitMix64;
 use std::time::Duration;
 
-const TOPIC: Setting =
+pub(super) const TOPIC: Setting =
     Setting::text("kafka.topic", "The topic that gets the records.").required().also(&["topic"]);
 const SAMPLE: Setting = Setting::text("quickstart", "The kind of the records.")
     .or("orders")
@@ -57,14 +59,21 @@ impl Source for Generator {
         let interval = u64::try_from(settings.number(INTERVAL)).unwrap_or(0);
         let (topic, sample) = (ByteString::from(settings.text(TOPIC)), settings.text(SAMPLE));
         let seed = SplitMix64::mix(settings.number(SEED).cast_unsigned());
-        let (text, schema) = (SchemaBuilder::new(Type::String).build()?, schema_of(sample)?);
+        let is_datagen = settings.given().get(CLASS.name).is_some_and(|it| it.contains("Datagen"));
+        let quickstart = Quickstart::find(sample).filter(|_| is_datagen);
+        let schema = quickstart.map_or_else(|| schema_of(sample), Quickstart::schema)?;
+        let text = SchemaBuilder::new(Type::String).build()?;
         while next < end {
             let step = if interval > 1 { 1 } else { BATCH_RECORDS };
             let numbers = next..next.saturating_add(step).min(end);
             next = numbers.end;
             let mut records = Vec::new();
             for number in numbers {
-                let (key, fields) = row(sample, seed, number)?;
+                let random = SplitMix64::new(SplitMix64::mix(seed ^ number.cast_unsigned()));
+                let (key, fields) = match quickstart {
+                    Some(quickstart) => quickstart.row(random, number),
+                    None => row(sample, random, number)?,
+                };
                 let value = Data::new(schema.clone(), Value::Struct(fields));
                 records.push(Record::new(topic.clone(), Data::new(text.clone(), key), value));
             }
@@ -121,8 +130,11 @@ fn schema_of(sample: &str) -> Result<Schema, FormatError> {
 }
 
 /// The key and the fields of a record.
-fn row(sample: &str, seed: u64, number: i64) -> Result<(String, Vec<Value>), FormatError> {
-    let mut random = SplitMix64::new(SplitMix64::mix(seed ^ number.cast_unsigned()));
+fn row(
+    sample: &str,
+    mut random: SplitMix64,
+    number: i64,
+) -> Result<(String, Vec<Value>), FormatError> {
     let mut below = |bound: u64| i32::try_from(random.draw() % bound).unwrap_or_default();
     let mut pick = |words: &[&'static str]| {
         words.get(below(words.len() as u64) as usize).copied().unwrap_or_default()

@@ -1,5 +1,6 @@
 //! The connectors that every worker has: a file source, a file sink and a generator of sample data.
 
+mod datagen;
 mod file_sink;
 mod file_source;
 pub(crate) mod folders;
@@ -11,10 +12,16 @@ pub(crate) use file_sink::FileSink;
 pub(crate) use file_source::FileSource;
 pub(crate) use generator::Generator;
 
-use headwater_connector::Error;
+use headwater_connector::{Connector, Error, Settings};
 
 /// The worker's setting that lists the folders of the file connectors, for messages.
 const FOLDERS_SETTING: &str = "the worker's file.connectors.allowed.paths";
+
+/// The one topic of a built-in source.
+pub(crate) fn topic<'a>(connector: &dyn Connector, settings: &'a Settings) -> Option<&'a str> {
+    let mut known = [file_source::TOPIC, generator::TOPIC].into_iter();
+    settings.get(known.find(|it| connector.settings().contains(it))?)
+}
 
 /// Runs calls to the file system outside the threads of the tasks.
 async fn blocking<T: Send + 'static>(

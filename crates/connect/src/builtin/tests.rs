@@ -218,6 +218,38 @@ async fn the_generator_goes_on_with_the_same_records() {
     }
 }
 
+#[tokio::test]
+async fn each_page_view_of_datagen_joins_a_user() {
+    let run = async |class, sample| {
+        let given = [
+            ("connector.class", class),
+            ("kafka.topic", "t"),
+            ("quickstart", sample),
+            ("iterations", "50"),
+            ("max.interval", "0"),
+        ];
+        let records = Task::start(Generator, &given, None).batches.recv().await.unwrap().records;
+        let Data { schema: Some(schema), value, .. } = &records[0].value else { panic!() };
+        schema.check(value).unwrap();
+        let names = Vec::from_iter(schema.fields().map(|it| it.name())).join(" ");
+        (names, records)
+    };
+    let datagen = "io.confluent.kafka.connect.datagen.DatagenConnector";
+    let (users, views) = (run(datagen, "users").await, run(datagen, "pageviews").await);
+    assert_eq!(
+        [users.0, views.0],
+        ["registertime userid regionid gender", "viewtime userid pageid"]
+    );
+    for view in views.1 {
+        let headwater_formats::Value::Struct(fields) = &view.value.value else { panic!() };
+        assert!(users.1.iter().any(|user| user.key.value == fields[1]), "{fields:?}");
+    }
+    assert_eq!(
+        run("headwater.GeneratorConnector", "users").await.0,
+        "user_id name city updated_at"
+    );
+}
+
 #[test]
 fn an_offset_of_a_person_is_checked() {
     let (source, settings) = (FileSource::new(Vec::new()), Settings::default());

@@ -2,6 +2,7 @@
 //!
 //! A converter does its work by name once for each schema, and then only by position.
 
+mod access;
 mod apicurio;
 mod body;
 mod by_schema;
@@ -23,6 +24,7 @@ pub(crate) use plain::lossy_text;
 pub(crate) use registry::for_reading;
 pub(crate) use text::write_display;
 
+use crate::task::Guard;
 use apicurio::ApicurioConverter;
 use bytes::Bytes;
 use headwater_connector::{ByteString, Data, Finding, Properties, Setting, Settings};
@@ -179,6 +181,12 @@ impl Converter {
         }))
     }
 
+    pub(crate) fn set_guard(&mut self, guard: &Guard) {
+        if let Format::Registry(registry) = &mut self.0 {
+            registry.guard = guard.clone();
+        }
+    }
+
     /// Appends the bytes of `data`, or gives `false` for null. A failure leaves `out` as it was.
     pub(crate) async fn encode(
         &mut self,
@@ -213,12 +221,12 @@ impl Converter {
     /// Reads bytes. Texts and bytes in the value may share their buffer.
     pub(crate) async fn decode(
         &mut self,
-        _topic: &str,
+        topic: &str,
         bytes: Option<&Bytes>,
     ) -> Result<Data, ConvertError> {
         match (&mut self.0, bytes) {
             (Format::Local(local), _) => local.decode(bytes),
-            (Format::Registry(registry), Some(bytes)) => registry.decode(bytes).await,
+            (Format::Registry(registry), Some(bytes)) => registry.decode(topic, bytes).await,
             (Format::Apicurio(apicurio), Some(bytes)) => apicurio.decode(bytes).await,
             (_, None) => Ok(Data::NULL),
         }

@@ -1,9 +1,11 @@
 //! Confluent's converters for Avro, Protobuf and JSON Schema, whose schemas are in a registry.
 
+use super::access::need_schema;
 use super::body::Body;
 use super::mapping::{Mapping, Spare};
 use super::writer::{Plan, Writer, Writers};
 use super::{CACHED_MAX, ConvertError, Part};
+use crate::task::{Guard, Requirement};
 use bytes::Bytes;
 use headwater_connector::{Data, Finding, Kind, Properties, Setting, Settings};
 use headwater_formats::framing::{self, SchemaId};
@@ -133,6 +135,7 @@ enum Choice {
 
 pub(super) struct RegistryConverter {
     client: RegistryClient,
+    pub(super) guard: Guard,
     format: SchemaType,
     part: Part,
     choice: Choice,
@@ -175,6 +178,7 @@ impl RegistryConverter {
         let strategy = settings.text(if part == Part::Key { KEY_SUBJECTS } else { VALUE_SUBJECTS });
         Ok(Self {
             client,
+            guard: Guard::default(),
             format,
             part,
             choice,
@@ -220,10 +224,12 @@ impl RegistryConverter {
     ) -> Result<Writer, ConvertError> {
         let (id, plan) = match self.choice {
             Choice::Id(id) => {
-                (id, self.plan(schema, &self.client.schema(SchemaId::Id(id)).await?)?)
+                let parsed = self.schema(SchemaId::Id(id), topic).await?;
+                (id, self.plan(schema, &parsed)?)
             }
             Choice::Latest => {
                 let subject = self.subject(topic, schema.name())?;
+                self.guard.need(vec![Requirement::ReadSubject(subject.clone())]).await?;
                 let latest =
                     self.client.version(&subject, Version::Latest, Deleted::Hidden).await?;
                 let parsed = self.client.parse(&subject, &latest.definition).await?;
@@ -241,8 +247,14 @@ impl RegistryConverter {
                 let definition = Definition::new(self.format, text);
                 let id = match self.choice {
                     _ if self.writers.is_preview => Ok(0),
-                    Choice::Register => self.client.register(&subject, &definition).await,
-                    _ => self.client.lookup(&subject, &definition).await.map(|found| found.id),
+                    Choice::Register => {
+                        self.guard.need(vec![Requirement::WriteSubject(subject.clone())]).await?;
+                        self.client.register(&subject, &definition).await
+                    }
+                    _ => {
+                        self.guard.need(vec![Requirement::ReadSubject(subject.clone())]).await?;
+                        self.client.lookup(&subject, &definition).await.map(|found| found.id)
+                    }
                 };
                 (id.map_err(|error| ConvertError::from(error).of_subject(&subject))?, plan)
             }
@@ -250,6 +262,12 @@ impl RegistryConverter {
         let mut prefix = Vec::new();
         framing::write(SchemaId::Id(id), plan.body.codec().indexes(), &mut prefix);
         Ok(Writer { id: id.into(), prefix, plan })
+    }
+
+    async fn schema(&self, id: SchemaId, topic: &str) -> Result<ParsedSchema, ConvertError> {
+        let parsed = self.client.schema(id).await?;
+        need_schema(&self.guard, &self.client, id, topic).await?;
+        Ok(parsed)
     }
 
     fn subject(&self, topic: &str, name: Option<&str>) -> Result<String, ConvertError> {
@@ -273,7 +291,11 @@ impl RegistryConverter {
     }
 
     /// The registry says which format a record has, so each of the converters reads all three.
-    pub(super) async fn decode(&mut self, bytes: &Bytes) -> Result<Data, ConvertError> {
+    pub(super) async fn decode(
+        &mut self,
+        topic: &str,
+        bytes: &Bytes,
+    ) -> Result<Data, ConvertError> {
         let (id, rest) = framing::read(bytes)?;
         let format = match self.formats.get(&id) {
             Some(format) => *format,
@@ -287,7 +309,7 @@ impl RegistryConverter {
         let reader = match self.readers.get(&key) {
             Some(reader) => reader,
             None => {
-                let parsed = Box::pin(self.client.schema(id)).await?;
+                let parsed = Box::pin(self.schema(id, topic)).await?;
                 let reader = Body::new(&parsed, &key.1, self.nulls)?;
                 if self.readers.len() >= CACHED_MAX {
                     (self.readers, self.formats) = Default::default();

@@ -15,6 +15,7 @@ use crate::storage::config::{
 use crate::storage::status::{Key, State};
 use crate::storage::{LogWriter, Record};
 use headwater_connector::{Json, Properties};
+use headwater_http::Principal;
 use headwater_state_topic::{Fencing, WriteError};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,7 +32,12 @@ const QUIET_TIME_MAX: Duration = Duration::from_secs(20);
 /// A change to one connector.
 #[derive(Clone)]
 pub(super) enum Change {
-    Put { config: Properties, allow_replace: bool, initial_state: Option<TargetState> },
+    Put {
+        config: Properties,
+        author: Option<Principal>,
+        allow_replace: bool,
+        initial_state: Option<TargetState>,
+    },
     Delete,
     Target(TargetState),
     Restart(Restart),
@@ -180,23 +186,28 @@ impl Leader {
             shared.configs.read(|it| (it.connectors.get(name).cloned(), it.target(name)));
         let is_new = stored.is_none();
         let records = match (change, stored) {
-            (Change::Put { config, initial_state, .. }, None) => {
+            (Change::Put { config, author, initial_state, .. }, None) => {
                 let state = Some(initial_state.unwrap_or_default()).filter(|it| *it != target);
                 let first = state.map(|it| target_record(name, Some(it)));
-                first.into_iter().chain([connector_record(name, Some(&config))]).collect()
+                let record = connector_record(name, Some(&config), author.as_ref());
+                first.into_iter().chain([record]).collect()
             }
             (_, None) => return Err(HerderError::unknown(name)),
             (Change::Put { allow_replace: false, .. }, Some(_)) => {
                 return Err(HerderError::Exists(format!("Connector {name} already exists")));
             }
             // As in Java, the same config restarts the connector and none of its tasks.
-            (Change::Put { config, .. }, Some(stored)) if stored.config == config => {
+            (Change::Put { config, author, .. }, Some(stored))
+                if stored.config == config && stored.author == author =>
+            {
                 self.verdicts.remove(name);
                 Vec::new()
             }
-            (Change::Put { config, .. }, Some(_)) => vec![connector_record(name, Some(&config))],
+            (Change::Put { config, author, .. }, Some(_)) => {
+                vec![connector_record(name, Some(&config), author.as_ref())]
+            }
             (Change::Delete, Some(_)) => {
-                vec![connector_record(name, None), target_record(name, None)]
+                vec![connector_record(name, None, None), target_record(name, None)]
             }
             (Change::Target(state), Some(_)) => vec![target_record(name, Some(state))],
             (Change::Restart(Restart { task: Some(task), .. }), Some(stored))

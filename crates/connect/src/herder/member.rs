@@ -36,6 +36,8 @@ pub(super) struct Member {
     events: mpsc::UnboundedReceiver<TaskEvent>,
     has_joined: Option<oneshot::Sender<Result<(), StartError>>>,
     timers: Timers,
+    /// The settings and the URL for a second attempt to join, if the brokers reject the default session.
+    fallback: Option<(WorkerConfig, String)>,
     began: Instant,
 }
 
@@ -54,10 +56,15 @@ impl Member {
         url: String,
         has_joined: oneshot::Sender<Result<(), StartError>>,
     ) -> Self {
+        let fallback = config.timers.longer_session.map(|session| {
+            let timers = Timers { session, ..config.timers };
+            (WorkerConfig { timers, ..config.clone() }, url.clone())
+        });
         let group = (!config.is_standalone()).then(|| Group::join(shared.clone(), config, url));
         let (sender, events) = mpsc::unbounded_channel();
         let (has_joined, timers, began) = (Some(has_joined), config.timers, Instant::now());
-        Self { shared, group, running: BTreeMap::new(), sender, events, has_joined, timers, began }
+        let running = BTreeMap::new();
+        Self { shared, group, running, sender, events, has_joined, timers, fallback, began }
     }
 
     /// Runs until the sender of `stop` is gone.
@@ -116,6 +123,13 @@ impl Member {
                 self.reconcile().await;
             }
             Err(error) => {
+                if error.error_code() == Some(ErrorCode::InvalidSessionTimeout)
+                    && let Some((config, url)) = self.fallback.take()
+                {
+                    tracing::info!("the brokers demand a longer session than the default");
+                    *group = Group::join(self.shared.clone(), &config, url);
+                    return self.reconcile().await;
+                }
                 group.lost();
                 let reason = group.explain(&error);
                 // The sessions of workers that were killed a moment ago may still end.
@@ -190,6 +204,7 @@ impl Member {
                     task: id.1,
                     tasks,
                     config,
+                    author: stored.author.clone(),
                     is_paused,
                     is_current,
                 };

@@ -22,6 +22,7 @@ use crate::config::joined;
 use crate::storage::config::Restart;
 use crate::storage::status::Key;
 use headwater_connector::{Json, Properties};
+use headwater_http::Principal;
 use leader::{Change, Job};
 use shared::{Role, Shared};
 use std::collections::BTreeMap;
@@ -71,6 +72,7 @@ impl HerderError {
 #[derive(Clone)]
 pub(crate) struct ConnectorInfo {
     pub config: Properties,
+    pub author: Option<Principal>,
     pub tasks: Vec<Properties>,
 }
 
@@ -98,7 +100,7 @@ impl Herder {
         self.shared.configs.read(|configs| {
             let stored = configs.connectors.get(name)?;
             let (config, tasks) = (stored.config.clone(), stored.tasks.clone());
-            Some(ConnectorInfo { config, tasks })
+            Some(ConnectorInfo { config, author: stored.author.clone(), tasks })
         })
     }
 
@@ -141,6 +143,7 @@ impl Herder {
         &self,
         name: &str,
         mut config: Properties,
+        author: Option<Principal>,
         allow_replace: bool,
         initial_state: Option<TargetState>,
     ) -> Result<bool, HerderError> {
@@ -149,7 +152,7 @@ impl Herder {
         if !errors.is_empty() {
             return Err(HerderError::Invalid(joined(&errors)));
         }
-        self.change(name, Change::Put { config, allow_replace, initial_state }).await
+        self.change(name, Change::Put { config, author, allow_replace, initial_state }).await
     }
 
     pub(crate) async fn delete(&self, name: &str) -> Result<(), HerderError> {

@@ -99,7 +99,7 @@ mod tests {
         }
 
         fn configure(&mut self, name: &str, tasks: usize) {
-            self.write(&[connector_record(name, Some(&Properties::new()))]);
+            self.write(&[connector_record(name, Some(&Properties::new()), None)]);
             self.write(&task_records(name, &Properties::new(), tasks, true));
         }
 
@@ -181,7 +181,7 @@ mod tests {
                         targets.insert(name, TARGETS[number]);
                     }
                     3 => {
-                        worker.write(&[connector_record(name, None)]);
+                        worker.write(&[connector_record(name, None, None)]);
                         counts.remove(name);
                     }
                     4 => worker.restart(name, false, Some(number)),

@@ -188,7 +188,7 @@ mod tests {
     impl Topics {
         fn new() -> Self {
             let mut configs = Configs::default();
-            apply_all(&mut configs, 0, &[connector_record("a", Some(&Properties::new()))]);
+            apply_all(&mut configs, 0, &[connector_record("a", Some(&Properties::new()), None)]);
             apply_all(&mut configs, 1, &task_records("a", &Properties::new(), 1, true));
             Self(Statuses::default(), configs)
         }
@@ -250,7 +250,7 @@ mod tests {
         let (mut topics, mut board) = (Topics::new(), owner("one", 1));
         board.once.insert(Key::Topic("a".into(), "t".into()), Some("{}".into()));
         assert_eq!(topics.write(&mut board), 2);
-        apply_all(&mut topics.1, 9, &[connector_record("a", None)]);
+        apply_all(&mut topics.1, 9, &[connector_record("a", None, None)]);
         board.cleans = true;
         assert_eq!((topics.write(&mut board), topics.write(&mut board)), (2, 0));
         assert_eq!(topics.0.keys().count(), 0);

@@ -37,10 +37,14 @@ impl OffsetFile {
     /// Also reads the file of Java's worker, and keeps a copy of that with the ending `.java`.
     pub async fn open(path: &Path) -> Result<Self, Error> {
         let own = path.to_owned();
-        let table = blocking(move || load(&own)).await?.map_err(|reason| {
-            Error::fatal(format_args!("cannot use the offset file {}: {reason}", path.display()))
-        })?;
+        let table = blocking(move || load(&own)).await?.map_err(|it| unusable(path, &it))?;
         Ok(Self { path: path.to_owned(), table: Arc::new(Mutex::new(table)) })
+    }
+
+    /// Finds a missing directory or a damaged file, and writes nothing.
+    pub fn check(path: &Path) -> Result<(), Error> {
+        let directory = fs::metadata(path.with_file_name("."));
+        directory.and_then(|_| read(path)).map(drop).map_err(|it| unusable(path, &it))
     }
 
     pub(super) async fn read(&self, connector: &str) -> Offsets {
@@ -71,7 +75,12 @@ async fn blocking<T: Send + 'static>(
     tokio::task::spawn_blocking(work).await.map_err(Error::fatal)
 }
 
-fn load(path: &Path) -> io::Result<Table> {
+fn unusable(path: &Path, reason: &io::Error) -> Error {
+    Error::fatal(format_args!("cannot use the offset file {}: {reason}", path.display()))
+}
+
+/// Gives the offsets, and the file's bytes.
+fn read(path: &Path) -> io::Result<(Table, Vec<u8>)> {
     let bytes = match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
         outcome => outcome?,
@@ -79,12 +88,18 @@ fn load(path: &Path) -> io::Result<Table> {
     let table = if bytes.is_empty() {
         Table::new()
     } else if let Some(rest) = bytes.strip_prefix(JAVA_MAP) {
-        let table = parse_java(rest).ok_or_else(|| io::Error::other("Java's file is damaged"))?;
-        replace(&with_ending(path, ".java"), &bytes)?;
-        table
+        parse_java(rest).ok_or_else(|| io::Error::other("Java's file is damaged"))?
     } else {
         parse(&bytes)?
     };
+    Ok((table, bytes))
+}
+
+fn load(path: &Path) -> io::Result<Table> {
+    let (table, bytes) = read(path)?;
+    if bytes.starts_with(JAVA_MAP) {
+        replace(&with_ending(path, ".java"), &bytes)?;
+    }
     // A folder that is missing or read-only refuses the start, and not the first commit.
     replace(path, &text(&table))?;
     Ok(table)

@@ -4,6 +4,7 @@ use crate::herder::HerderError;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use headwater_connector::{Json, json};
+use headwater_http::internal::Denial;
 use std::fmt::Display;
 
 pub(super) type Outcome = Result<Response, Refusal>;
@@ -25,6 +26,10 @@ impl Refusal {
         Self::Answer(StatusCode::NOT_FOUND, message.to_string())
     }
 
+    pub fn forbidden(message: impl Display) -> Self {
+        Self::Answer(StatusCode::FORBIDDEN, message.to_string())
+    }
+
     pub fn failed(message: impl Display) -> Self {
         Self::Answer(StatusCode::INTERNAL_SERVER_ERROR, message.to_string())
     }
@@ -42,6 +47,12 @@ impl Refusal {
                 "The workers disagree about their leader during a rebalance. Try again.",
             ),
         }
+    }
+}
+
+impl From<Denial> for Refusal {
+    fn from(denial: Denial) -> Self {
+        Self::Answer(denial.status(), denial.to_string())
     }
 }
 

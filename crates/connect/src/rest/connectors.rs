@@ -3,10 +3,12 @@
 use super::answer::{Outcome, Refusal, empty, json_answer, ok};
 use super::plugins::type_name;
 use super::route::Action;
-use super::{Api, VERSION};
-use crate::herder::{ConnectorInfo, ConnectorStatus, Status, TargetState};
+use super::status::{may_read_config, part_status};
+use super::{Api, limited};
+use crate::herder::{ConnectorInfo, TargetState};
 use axum::http::{HeaderValue, StatusCode, header};
 use headwater_connector::{Definition, Finding, Json, Properties, json};
+use headwater_http::internal::{Operation, Permissions, Resource};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::Error as _;
@@ -44,14 +46,15 @@ struct Entry {
 }
 
 impl Api {
-    pub(super) fn list(&self, expand: &[String]) -> Json {
-        let names = self.herder.connectors();
+    pub(super) fn list(&self, caller: &Permissions, expand: &[String]) -> Json {
+        let mut names = self.herder.connectors();
+        names.retain(|name| caller.allows(Operation::Describe, Resource::Connector(name)));
         if expand.is_empty() {
             return json!(names);
         }
         let entry = |name: String| {
             let (stored, mut parts) = (self.herder.connector(&name)?, Map::new());
-            if expand.iter().any(|it| it == "info") {
+            if expand.iter().any(|it| it == "info") && may_read_config(caller, &name) {
                 parts.insert(
                     "info".to_owned(),
                     self.info(&name, &stored.config, stored.tasks.len()),
@@ -59,14 +62,14 @@ impl Api {
             }
             if expand.iter().any(|it| it == "status") {
                 let status = self.herder.status(&name)?;
-                parts.insert("status".to_owned(), self.status(&name, &stored.config, &status));
+                parts.insert("status".to_owned(), self.status(caller, &name, &stored, &status));
             }
             Some((name, Json::Object(parts)))
         };
         Json::Object(names.into_iter().filter_map(entry).collect())
     }
 
-    pub(super) async fn create(&self, body: &str) -> Outcome {
+    pub(super) async fn create(&self, caller: &Permissions, body: &str) -> Outcome {
         let Creation { name, config, initial_state } = read(body)?;
         let state = match initial_state.map(|it| it.to_ascii_uppercase()).as_deref() {
             None => None,
@@ -85,10 +88,17 @@ impl Api {
             }
             Some(other) => other.to_string(),
         };
-        self.put(&name, without_null(given(config.get())?)?, false, state).await
+        caller.need(Operation::AlterConfigs, Resource::Connector(&name))?;
+        self.put(caller, &name, without_null(given(config.get())?)?, false, state).await
     }
 
-    pub(super) async fn act(&self, name: &str, action: Action, body: &str) -> Outcome {
+    pub(super) async fn act(
+        &self,
+        caller: &Permissions,
+        name: &str,
+        action: Action,
+        body: &str,
+    ) -> Outcome {
         let herder = &self.herder;
         match action {
             Action::Info => {
@@ -97,12 +107,14 @@ impl Api {
             }
             Action::Delete => empty(herder.delete(name).await.map(|()| StatusCode::NO_CONTENT)?),
             Action::Config => ok(&json!(self.stored(name).await?.config)),
-            Action::PutConfig => self.put(name, without_null(given(body)?)?, true, None).await,
-            Action::PatchConfig => self.patch(name, given(body)?).await,
+            Action::PutConfig => {
+                self.put(caller, name, without_null(given(body)?)?, true, None).await
+            }
+            Action::PatchConfig => self.patch(caller, name, given(body)?).await,
             Action::Status => {
                 let stored = self.stored(name).await?;
                 let status = herder.status(name).ok_or_else(|| unknown(name))?;
-                ok(&self.status(name, &stored.config, &status))
+                ok(&self.status(caller, name, &stored, &status))
             }
             Action::Tasks => {
                 let tasks = self.stored(name).await?.tasks.into_iter().enumerate();
@@ -114,14 +126,14 @@ impl Api {
                 let status = herder.status(name).and_then(|mut it| it.tasks.remove(&task));
                 let missing =
                     || Refusal::missing(format!("No status found for task {name}-{task}"));
-                ok(&part_status(Some(task), &status.ok_or_else(missing)?))
+                ok(&part_status(caller, name, Some(task), &status.ok_or_else(missing)?))
             }
             Action::Restart { include_tasks, only_failed } => {
                 let status = herder.restart(name, include_tasks, only_failed).await?;
                 if !include_tasks && !only_failed {
                     return empty(StatusCode::NO_CONTENT);
                 }
-                let status = self.status(name, &self.stored(name).await?.config, &status);
+                let status = self.status(caller, name, &self.stored(name).await?, &status);
                 Ok(json_answer(StatusCode::ACCEPTED, &status))
             }
             Action::RestartTask(task) => {
@@ -134,12 +146,17 @@ impl Api {
             Action::Stop => {
                 self.set_state(name, TargetState::Stopped, StatusCode::NO_CONTENT).await
             }
-            Action::Verify => self.verify(name, self.stored(name).await?.config, body),
-            Action::Topics => ok(&json!({name: {"topics": herder.topics(name)}})),
+            Action::Verify => self.verify(caller, name, self.usable(caller, name).await?, body),
+            Action::Topics => {
+                let mut topics = herder.topics(name);
+                topics.retain(|topic| caller.allows(Operation::Describe, Resource::Topic(topic)));
+                ok(&json!({name: {"topics": topics}}))
+            }
             Action::ResetTopics => {
                 empty(herder.reset_topics(name).await.map(|()| StatusCode::ACCEPTED)?)
             }
             Action::Offsets => {
+                self.need_group(caller, name, Operation::Describe).await?;
                 let config = self.stored(name).await?.config;
                 let offsets = self.runtime.offsets(name, &config).await.map_err(Refusal::failed)?;
                 let entry = |(partition, offset): (Json, Json)| json!({"partition": partition, "offset": offset});
@@ -153,12 +170,14 @@ impl Api {
                     ));
                 }
                 let offsets = offsets.into_iter().map(|it| (it.partition, it.offset)).collect();
+                self.need_group(caller, name, Operation::Read).await?;
                 herder.alter_offsets(name, Some(offsets)).await?;
                 ok(
                     &json!({"message": "The offsets for this connector have been altered successfully"}),
                 )
             }
             Action::ResetOffsets => {
+                self.need_group(caller, name, Operation::Read).await?;
                 herder.alter_offsets(name, None).await?;
                 ok(
                     &json!({"message": "The offsets for this connector have been reset successfully"}),
@@ -175,12 +194,37 @@ impl Api {
         self.herder.connector(name).ok_or_else(|| unknown(name))
     }
 
+    /// The config for a request that connects with it. Its author may have lost the permission for its secrets.
+    async fn usable(&self, caller: &Permissions, name: &str) -> Result<Properties, Refusal> {
+        let ConnectorInfo { config, author, .. } = self.stored(name).await?;
+        if let Some(author) = author {
+            let allowed = self.runtime.authorize_settings(&caller.of(author), &config);
+            allowed.map_err(Refusal::forbidden)?;
+        }
+        Ok(config)
+    }
+
+    /// A permission on a sink does not cover the offsets of another group.
+    async fn need_group(
+        &self,
+        caller: &Permissions,
+        name: &str,
+        operation: Operation,
+    ) -> Result<(), Refusal> {
+        if caller.is_enforced()
+            && let Some(group) = self.runtime.other_group(name, &self.usable(caller, name).await?)
+        {
+            caller.need(operation, Resource::Group(&group))?;
+        }
+        Ok(())
+    }
+
     async fn set_state(&self, name: &str, state: TargetState, code: StatusCode) -> Outcome {
         self.herder.set_state(name, state).await?;
         empty(code)
     }
 
-    async fn patch(&self, name: &str, changes: Given) -> Outcome {
+    async fn patch(&self, caller: &Permissions, name: &str, changes: Given) -> Outcome {
         let _alone = self.patches.lock().await;
         self.herder.catch_up().await;
         let mut config = self.stored(name).await?.config;
@@ -190,11 +234,13 @@ impl Api {
                 None => config.remove(&setting),
             };
         }
-        self.put(name, config, true, None).await
+        self.put(caller, name, config, true, None).await
     }
 
+    /// The caller becomes the author of the whole config, and inherits nothing from the earlier one.
     async fn put(
         &self,
+        caller: &Permissions,
         name: &str,
         mut config: Properties,
         allow_replace: bool,
@@ -209,11 +255,12 @@ impl Api {
         if name.contains(char::is_control) {
             return Err(invalid(&[Finding::new(NAME, "it must have no control characters")]));
         }
+        self.runtime.authorize(caller, &config).map_err(Refusal::forbidden)?;
         let errors = self.runtime.validate(&config).await.errors;
         if !errors.is_empty() {
             return Err(invalid(&errors));
         }
-        if !self.herder.put(name, config.clone(), allow_replace, state).await? {
+        if !self.herder.put(name, config.clone(), limited(caller), allow_replace, state).await? {
             let tasks = self.herder.connector(name).map_or(0, |it| it.tasks.len());
             return ok(&self.info(name, &config, tasks));
         }
@@ -226,7 +273,7 @@ impl Api {
         Ok(response)
     }
 
-    fn type_of(&self, config: &Properties) -> &'static str {
+    pub(super) fn type_of(&self, config: &Properties) -> &'static str {
         let plugin =
             config.get("connector.class").and_then(|it| self.runtime.plugins().find(it).ok());
         plugin.as_ref().map_or("unknown", type_name)
@@ -236,37 +283,6 @@ impl Api {
         let tasks: Json = (0..tasks).map(|task| task_id(name, task)).collect();
         json!({"name": name, "config": config, "tasks": tasks, "type": self.type_of(config)})
     }
-
-    fn status(&self, name: &str, config: &Properties, status: &ConnectorStatus) -> Json {
-        let tasks: Json = status.tasks.iter().map(|(id, it)| part_status(Some(*id), it)).collect();
-        let warnings = self.runtime.check(config).warnings;
-        let warnings: Vec<String> = warnings.iter().map(Finding::to_string).collect();
-        without_nulls(json!({
-            "name": name,
-            "connector": part_status(None, &status.connector),
-            "tasks": tasks,
-            "type": self.type_of(config),
-            "warnings": Some(warnings).filter(|it| !it.is_empty()),
-        }))
-    }
-}
-
-fn part_status(task: Option<usize>, status: &Status) -> Json {
-    without_nulls(json!({
-        "id": task,
-        "state": status.state.name(),
-        "worker_id": status.worker_id,
-        "version": VERSION,
-        "trace": status.trace,
-        "details": status.details,
-    }))
-}
-
-fn without_nulls(mut json: Json) -> Json {
-    if let Json::Object(members) = &mut json {
-        members.retain(|_, value| !value.is_null());
-    }
-    json
 }
 
 fn task_id(connector: &str, task: usize) -> Json {

@@ -1,15 +1,19 @@
 //! The REST API of Kafka Connect. Each worker answers reads itself, and brings a change to the leader.
 //!
-//! `route` names the paths, `connectors`, `plugins` and `loggers` answer them, and `answer` has the forms of the answers.
+//! `route` names the paths, and `permissions` says who may use them. `connectors`, `status`, `plugins` and `loggers` answer
+//! them, and `answer` has the forms of the answers.
 
 mod answer;
 mod connectors;
 mod loggers;
+mod permissions;
 mod plugins;
 mod route;
+mod status;
 mod verify;
 
 pub(crate) use loggers::Loggers;
+pub use permissions::ROUTES;
 
 use crate::herder::Herder;
 use crate::task::Runtime;
@@ -21,7 +25,8 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use bytes::Bytes;
 use headwater_connector::json;
-use headwater_http::{Forwarder, Service, is_forwarded};
+use headwater_http::internal::Permissions;
+use headwater_http::{Forwarder, Principal, Service, is_forwarded};
 use route::Route;
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,6 +65,7 @@ pub(crate) fn service(
     cluster_id: String,
     loggers: Option<Loggers>,
 ) -> Service {
+    let authorizer = runtime.authorizer().clone();
     let api = Arc::new(Api {
         herder,
         runtime,
@@ -78,6 +84,12 @@ pub(crate) fn service(
         .ready(move || for_ready.herder.health())
         .metrics(move |out| for_metrics.write_metrics(out))
         .errors(error_answer)
+        .guarded(authorizer, ROUTES)
+}
+
+/// The caller, if ACLs limit what the caller may do.
+fn limited(caller: &Permissions) -> Option<Principal> {
+    caller.is_enforced().then(|| caller.principal().clone())
 }
 
 impl Api {
@@ -88,9 +100,11 @@ impl Api {
         let route = Route::new(&parts.method, &parts.uri)?;
         let text = str::from_utf8(&body).map_err(|_| Refusal::malformed("it is not UTF-8"))?;
         let text = text.trim_start_matches('\u{feff}');
+        let caller = parts.extensions.get::<Permissions>();
+        let caller = caller.ok_or_else(|| Refusal::failed("The caller is unknown"))?;
         let deadline = Instant::now() + RETRY_TIME_MAX;
         loop {
-            let leader = match self.answer(&route, text).await {
+            let leader = match self.answer(caller, &route, text).await {
                 Err(Refusal::NotLeader(leader)) => leader,
                 outcome => return outcome,
             };
@@ -129,7 +143,7 @@ impl Api {
         }
     }
 
-    async fn answer(&self, route: &Route, body: &str) -> Outcome {
+    async fn answer(&self, caller: &Permissions, route: &Route, body: &str) -> Outcome {
         match route {
             Route::Root => answer::ok(&json!({
                 "version": API_VERSION,
@@ -137,12 +151,12 @@ impl Api {
                 "kafka_cluster_id": self.cluster_id,
             })),
             Route::Health => Ok(self.health().await),
-            Route::List { expand } => answer::ok(&self.list(expand)),
-            Route::Create => self.create(body).await,
-            Route::Connector(name, action) => self.act(name, *action, body).await,
+            Route::List { expand } => answer::ok(&self.list(caller, expand)),
+            Route::Create => self.create(caller, body).await,
+            Route::Connector(name, action) => self.act(caller, name, *action, body).await,
             Route::Plugins { connectors_only } => answer::ok(&self.plugins(*connectors_only)),
             Route::PluginSettings(class) => answer::ok(&self.plugin_settings(class)?),
-            Route::Validate(class) => answer::ok(&self.validate(class, body).await?),
+            Route::Validate(class) => answer::ok(&self.validate(caller, class, body).await?),
             Route::Loggers => answer::ok(&self.loggers()?.list()),
             Route::Logger(name) => answer::ok(&self.loggers()?.get(name)?),
             Route::SetLogger { is_cluster: true, .. } => {
@@ -167,25 +181,5 @@ impl Api {
             Err(reason) => (StatusCode::INTERNAL_SERVER_ERROR, "unhealthy", reason),
         };
         json_answer(code, &json!({"status": status, "message": message}))
-    }
-
-    fn write_metrics(&self, out: &mut String) {
-        let connectors = self.herder.connectors();
-        let statuses = connectors.iter().filter_map(|name| self.herder.status(name));
-        let failed =
-            statuses.filter(|it| it.connector.state == crate::herder::State::Failed).count();
-        for (name, value, help) in [
-            ("connectors", connectors.len(), "Connectors of the workers' group."),
-            (
-                "failed_connectors",
-                failed,
-                "Connectors of the group that cannot create their tasks.",
-            ),
-            ("is_leader", self.herder.is_leader().into(), "1 if this worker makes the changes."),
-        ] {
-            let name = format!("headwater_connect_{name}");
-            out.push_str(&format!("# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}\n"));
-        }
-        self.runtime.write_metrics(out);
     }
 }

@@ -3,10 +3,11 @@
 use super::answer::Refusal;
 use super::connectors::{given, split_nulls};
 use super::{Api, VERSION};
-use crate::connector_config::{COMMON, SINK, SOURCE};
+use crate::connector_config::{COMMON, NAME, SINK, SOURCE};
 use crate::plugins::Plugin;
 use crate::reference::{helpers, kind_name};
 use headwater_connector::{Finding, Json, Kind, Properties, Setting, json};
+use headwater_http::internal::{Operation, Permissions, Resource};
 
 const CLASS: &str = "connector.class";
 
@@ -49,7 +50,12 @@ impl Api {
         Ok(rows.iter().enumerate().map(|(order, row)| row.definition(order)).collect())
     }
 
-    pub(super) async fn validate(&self, class: &str, body: &str) -> Result<Json, Refusal> {
+    pub(super) async fn validate(
+        &self,
+        caller: &Permissions,
+        class: &str,
+        body: &str,
+    ) -> Result<Json, Refusal> {
         let (config, mut errors) = split_nulls(given(body)?);
         // Java's worker answers 500 to both mistakes.
         let named =
@@ -61,6 +67,11 @@ impl Api {
                 "The path names {class}, but the config names {named}"
             )));
         }
+        // A config without a name is invalid, so its validation connects nowhere.
+        if let Some(name) = config.get(NAME.name).filter(|it| !it.trim().is_empty()) {
+            caller.need(Operation::AlterConfigs, Resource::Connector(name))?;
+        }
+        self.runtime.authorize(caller, &config).map_err(Refusal::forbidden)?;
         let checked = self.runtime.validate(&config).await;
         errors.extend(checked.errors);
 

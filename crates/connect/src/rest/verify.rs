@@ -1,12 +1,13 @@
 //! `POST /connectors/NAME/verify`. The answer is a stream of JSON lines: the progress, and then the report or an error.
 
-use super::Api;
 use super::answer::{Outcome, Refusal};
+use super::{Api, limited};
 use crate::task::VerifyOptions;
 use axum::body::Body;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use headwater_connector::{Json, Progress, Properties, json};
+use headwater_http::internal::Permissions;
 use serde::Deserialize;
 use std::convert::Infallible;
 use std::time::Duration;
@@ -25,7 +26,13 @@ struct Request {
 }
 
 impl Api {
-    pub(super) fn verify(&self, name: &str, config: Properties, body: &str) -> Outcome {
+    pub(super) fn verify(
+        &self,
+        caller: &Permissions,
+        name: &str,
+        config: Properties,
+        body: &str,
+    ) -> Outcome {
         let Request { tables, wait_ms } = match body.trim() {
             "" => Request::default(),
             body => serde_json::from_str(body).map_err(Refusal::invalid)?,
@@ -37,10 +44,10 @@ impl Api {
             );
             Refusal::Answer(StatusCode::TOO_MANY_REQUESTS, message)
         })?;
-        let (runtime, name) = (self.runtime.clone(), name.to_owned());
+        let (runtime, name, caller) = (self.runtime.clone(), name.to_owned(), limited(caller));
         let (sender, mut lines) = mpsc::channel(1);
         tokio::spawn(async move {
-            let (progress, options) = (Progress::default(), VerifyOptions { tables, wait });
+            let (progress, options) = (Progress::default(), VerifyOptions { tables, wait, caller });
             let last = tokio::select! {
                 outcome = Box::pin(runtime.verify(&name, config, &options, &progress)) => match outcome {
                     Ok(report) => json!({"report": report}),

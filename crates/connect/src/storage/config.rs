@@ -5,6 +5,7 @@
 
 use super::{Record, task_of};
 use headwater_connector::{Json, Properties, json};
+use headwater_http::Principal;
 use headwater_state_topic::{Entry, State};
 use std::collections::BTreeMap;
 
@@ -16,6 +17,10 @@ const RESTART: &str = "restart-connector-";
 const FENCING: &str = "tasks-fencing-";
 /// The beginnings of keys that only Java's workers need.
 const TOLERATED: [&str; 2] = ["session-key", "logger-cluster-"];
+
+/// This member of a connector's record stands beside `properties`, where no config can reach and older workers do not look.
+const AUTHOR: &str = "headwater.author";
+const AUTHOR_VERSION: u64 = 1;
 
 /// Our task records are the connector's config with one of these classes.
 const TASK_CLASS: &str = "task.class";
@@ -44,6 +49,8 @@ pub(crate) struct Restart {
 #[derive(Clone, Default)]
 pub(crate) struct Stored {
     pub config: Properties,
+    /// The user who wrote the config. Without one, the connector has the worker's permissions.
+    pub author: Option<Principal>,
     pub config_at: i64,
     pub tasks: Vec<Properties>,
     pub commit_at: Option<i64>,
@@ -141,9 +148,9 @@ impl Configs {
             };
             self.targets.insert(name.to_owned(), of("state.v2").or_else(|| of("state"))?);
         } else if let Some(name) = key.strip_prefix(CONNECTOR) {
-            let config = properties(&value)?;
+            let (config, author) = (properties(&value)?, author(&value)?);
             let stored = self.connectors.entry(name.to_owned()).or_default();
-            (stored.config, stored.config_at) = (config, at);
+            (stored.config, stored.author, stored.config_at) = (config, author, at);
         } else if let Some(name) = key.strip_prefix(TASK) {
             let ((name, task), config) = (task_of(name)?, properties(&value)?);
             self.uncommitted.entry(name.to_owned()).or_default().insert(task, config);
@@ -199,12 +206,30 @@ fn properties(value: &Json) -> Option<Properties> {
     Some(each.map(|(name, value)| (name.clone(), text(value))).collect())
 }
 
+/// Gives `None` for an unknown form, because such a connector must not get the worker's permissions.
+fn author(value: &Json) -> Option<Option<Principal>> {
+    let Some(author) = value.get(AUTHOR) else { return Some(None) };
+    author.get("version")?.as_u64().filter(|it| *it == AUTHOR_VERSION)?;
+    Principal::parse(author.get("principal")?.as_str()?).map(Some)
+}
+
 fn record(prefix: &str, name: &str, value: Option<String>) -> Record {
     (format!("{prefix}{name}").into(), value.map(Into::into))
 }
 
-pub(crate) fn connector_record(name: &str, config: Option<&Properties>) -> Record {
-    record(CONNECTOR, name, config.map(|it| json!({"properties": it}).to_string()))
+pub(crate) fn connector_record(
+    name: &str,
+    config: Option<&Properties>,
+    author: Option<&Principal>,
+) -> Record {
+    let value = config.map(|config| match author.map(Principal::as_str) {
+        Some(principal) => {
+            let author = json!({"version": AUTHOR_VERSION, "principal": principal});
+            json!({"properties": config, AUTHOR: author})
+        }
+        None => json!({"properties": config}),
+    });
+    record(CONNECTOR, name, value.map(|it| it.to_string()))
 }
 
 pub(crate) fn target_record(name: &str, target: Option<TargetState>) -> Record {

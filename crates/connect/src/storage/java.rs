@@ -64,7 +64,7 @@ fn our_config_records_are_javas() {
         config::target_record("paused", Some(TargetState::Paused)),
         config::target_record("stopped", Some(TargetState::Stopped)),
         config::target_record("deleted", None),
-        config::connector_record("deleted", None),
+        config::connector_record("deleted", None, None),
         config::restart_record("sink", restart),
         config::fencing_record("source", 1),
         config::task_records("source", source, 1, true).remove(1),
@@ -74,8 +74,23 @@ fn our_config_records_are_javas() {
     // Java writes the settings in the order of a hash table.
     let json =
         |record: &Record| serde_json::from_slice::<Json>(record.1.as_ref().unwrap()).unwrap();
-    let ours = config::connector_record("source", Some(source));
+    let ours = config::connector_record("source", Some(source), None);
     assert_eq!((&ours.0, json(&ours)), (&all[1].0, json(&all[1])));
+}
+
+#[test]
+fn an_author_stands_beside_the_properties_and_no_setting_names_one() {
+    let alice = headwater_http::Principal::user("alice");
+    let forged = r#"{"version":1,"principal":"User:admin"}"#;
+    let config = [("headwater.author".to_owned(), forged.to_owned())].into();
+    let authored = config::connector_record("a", Some(&config), Some(&alice));
+    let value: Json = serde_json::from_slice(authored.1.as_ref().unwrap()).unwrap();
+    let author = serde_json::json!({"version": 1, "principal": "User:alice"});
+    assert_eq!(value, serde_json::json!({"properties": config, "headwater.author": author}));
+    let newer = "connector-c\t{\"properties\":{},\"headwater.author\":{\"version\":2}}";
+    let all = [vec![authored, config::connector_record("b", Some(&config), None)], records(newer)];
+    let authors = load::<Configs>(&all.concat()).connectors.into_values().map(|it| it.author);
+    assert_eq!(Vec::from_iter(authors), [Some(alice), None]);
 }
 
 #[test]

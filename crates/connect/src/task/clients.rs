@@ -25,7 +25,8 @@ const TRANSACTION_TIME: Duration = Duration::from_secs(900);
 const TRANSACTION_TIME_SHORT: Duration = Duration::from_secs(60);
 
 /// A client that a connector points to another server does not inherit the worker's own login. It still gets `producer.*` and `consumer.*`.
-const REDIRECTIONS: [&str; 2] = ["bootstrap.servers", "sasl.oauthbearer.token.endpoint.url"];
+pub(super) const REDIRECTIONS: [&str; 3] =
+    ["bootstrap.servers", "metadata.broker.list", "sasl.oauthbearer.token.endpoint.url"];
 
 /// Confluent's interceptors for Control Center. They only report, so a client may run without them.
 const MONITORING_INTERCEPTORS: &str = "io.confluent.monitoring.clients.interceptor.";
@@ -93,6 +94,10 @@ impl Clients {
             false => AdminClient::with_security(config.client, security),
         };
         Some((config.settings.group?.id, admin))
+    }
+
+    pub fn group_id(&self) -> Option<&str> {
+        Some(&self.consumer.as_ref()?.1.settings.group.as_ref()?.id)
     }
 
     pub fn sink_group(&self) -> Result<(String, AdminClient), Error> {
@@ -250,8 +255,13 @@ impl Layers<'_> {
         let mut all: Properties =
             defaults.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         all.extend(inherited.map(|(name, value)| (name.clone(), value.clone())));
-        all.extend(below(&self.worker.properties, &format!("{kind}.")));
-        all.extend(overrides.clone());
+        for layer in [below(&self.worker.properties, &format!("{kind}.")), overrides.clone()] {
+            // The client prefers these two, so an earlier layer's login would win.
+            if layer.get("sasl.jaas.config").is_some_and(|it| !it.trim().is_empty()) {
+                all.retain(|name, _| name != "sasl.username" && name != "sasl.password");
+            }
+            all.extend(layer);
+        }
         (self.checked.errors.len() == errors).then_some(all)
     }
 }

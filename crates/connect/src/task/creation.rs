@@ -2,6 +2,7 @@
 
 use super::clients::admin_error;
 use super::environment::below;
+use super::guard::{Guard, Requirement};
 use super::positions::refresh;
 use crate::connector_config::GROUPS;
 use headwater_client::admin::{CreateTopics, NewTopic};
@@ -96,6 +97,28 @@ fn group(
     Group { include, exclude, topic }
 }
 
+/// Checks that the connector's author may write to the topics, and may create those that do not exist.
+pub(super) async fn need_to_write(
+    guard: &Guard,
+    admin: &AdminClient,
+    topics: &[String],
+) -> Result<(), Error> {
+    guard.need(topics.iter().cloned().map(Requirement::WriteTopic).collect()).await?;
+    if guard.is_active() {
+        let missing = missing(admin, topics.to_vec()).await?;
+        guard.need(missing.into_iter().map(Requirement::CreateTopic).collect()).await?;
+    }
+    Ok(())
+}
+
+async fn missing(admin: &AdminClient, mut topics: Vec<String>) -> Result<Vec<String>, Error> {
+    refresh(admin.client(), MetadataRequestFor::Topics(topics.clone())).await?;
+    let cluster = admin.client().cluster();
+    let unknown = Some(ErrorCode::UnknownTopicOrPartition.code());
+    topics.retain(|topic| cluster.topic_error(topic) == unknown);
+    Ok(topics)
+}
+
 /// Creates those of the topics that do not exist. `rule` gets a topic and the number of brokers. An existing topic needs
 /// no permission to create it.
 pub(super) async fn create_missing(
@@ -103,10 +126,8 @@ pub(super) async fn create_missing(
     topics: Vec<String>,
     rule: impl Fn(&str, usize) -> Option<NewTopic>,
 ) -> Result<(), Error> {
-    refresh(admin.client(), MetadataRequestFor::Topics(topics.clone())).await?;
+    let missing = missing(admin, topics).await?.into_iter();
     let cluster = admin.client().cluster();
-    let unknown = Some(ErrorCode::UnknownTopicOrPartition.code());
-    let missing = topics.into_iter().filter(|topic| cluster.topic_error(topic) == unknown);
     let missing: Vec<_> =
         missing.filter_map(|it| rule(&it, cluster.brokers().len()).map(|new| (it, new))).collect();
     let widest = missing.iter().filter_map(|(_, new)| usize::try_from(new.partitions?).ok()).max();

@@ -1,7 +1,8 @@
 //! The worker's settings for its tasks.
 
-use super::Secrets;
-use crate::config::WorkerConfig;
+use super::{Clients, Pipeline, Secrets, registry};
+use crate::config::{WorkerConfig, joined};
+use crate::connector_config::Checked;
 use crate::providers::Providers;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
 use std::time::Duration;
@@ -37,9 +38,6 @@ const ALLOWLIST: Setting = Setting::new(
     "The client settings that the policy Allowlist allows.",
 );
 
-pub(super) const REGISTRY: Setting =
-    Setting::text("schema.registry.url", "The schema registry of each converter that names none.");
-
 /// The worker's settings that tasks read.
 pub(crate) const WORKER_SETTINGS: &[Setting] = &[
     FLUSH_INTERVAL,
@@ -49,7 +47,11 @@ pub(crate) const WORKER_SETTINGS: &[Setting] = &[
     CREATION,
     POLICY,
     ALLOWLIST,
-    REGISTRY,
+    registry::URL,
+    registry::TLS,
+    registry::USER,
+    registry::USER_SOURCE,
+    registry::TOKEN,
     Setting::text("key.converter", "The format of keys. The default is JsonConverter."),
     Setting::text("value.converter", "The format of values. The default is JsonConverter."),
     Setting::text("header.converter", "The format of headers."),
@@ -100,6 +102,21 @@ impl Environment {
     /// The most of the budget that one task may hold. Its partition may be the only one that is down.
     pub fn share_bytes(&self) -> usize {
         self.memory_bytes / 2
+    }
+
+    /// The defaults of the tasks must work for a connector that overrides nothing. It gives the warnings.
+    pub fn check_defaults(&self) -> Result<Vec<String>, String> {
+        let (mut checked, none) = (Checked::default(), Properties::new());
+        match registry::check(&self.properties) {
+            Ok(warning) => checked.warnings.extend(warning),
+            Err(error) => checked.errors.push(error),
+        }
+        Pipeline::new(&self.properties, &none, false, &mut checked);
+        Clients::new(self, &none, false, &mut checked);
+        if !checked.errors.is_empty() {
+            return Err(self.secrets.hide(&joined(&checked.errors)));
+        }
+        Ok(checked.warnings.iter().map(|it| self.secrets.hide(&it.to_string())).collect())
     }
 
     pub fn new(config: &WorkerConfig) -> Result<Self, Vec<Finding>> {

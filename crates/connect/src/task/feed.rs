@@ -1,6 +1,7 @@
 //! The consumer of a sink task. It stays in its group while the sink is slow, paused or restarting.
 
 use super::clients::consumer_error;
+use super::guard::Guard;
 use super::positions::{Memory, Positions, refresh};
 use super::status::{Reading, Status};
 use super::supervisor::Task;
@@ -14,6 +15,7 @@ use headwater_consumer::{
     Batch, Consumer, ConsumerError, ConsumerHandle, Isolation, RebalanceListener, Record, StartAt,
     TopicPartition,
 };
+use headwater_http::internal::{Operation, Resource};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -96,7 +98,7 @@ pub(super) struct Feed {
     flowing: Partitions,
     pub positions: Positions,
     pub memory: Memory,
-    /// The topics of a `topics.regex` that the consumer cannot match.
+    /// The topics of a `topics.regex` that the feed matches itself.
     matching: Option<watch::Receiver<Vec<String>>>,
     /// A fatal error of the consumer, for the next poll.
     failure: Option<Error>,
@@ -111,18 +113,20 @@ impl Feed {
         let (mut watchers, mut matching) = (JoinSet::new(), None);
         let news = Arc::new(News::default());
         consumer.on_rebalance(Listener(Arc::clone(&news)));
+        let is_guarded = task.guard.is_active();
         let subscribed = match config.common.get(TOPICS_REGEX) {
-            Some(pattern) => match consumer.subscribe_pattern(pattern) {
-                // Neither the brokers nor the consumer know look-ahead.
-                Err(ConsumerError::Pattern { .. }) => {
+            Some(pattern) => match (!is_guarded).then(|| consumer.subscribe_pattern(pattern)) {
+                // Neither the brokers nor the consumer know look-ahead, or the topics that the author may see.
+                None | Some(Err(ConsumerError::Pattern { .. })) => {
                     let pattern = Pattern::whole(pattern).map_err(Error::fatal)?;
                     let age = Duration::from_millis(settings.metadata_age_max_ms);
                     let (names, receiver) = watch::channel(Vec::new());
                     matching = Some(receiver);
-                    watchers.spawn(watch_topics(consumer.client().clone(), pattern, age, names));
+                    let (client, guard) = (consumer.client().clone(), task.guard.clone());
+                    watchers.spawn(watch_topics(client, guard, pattern, age, names));
                     consumer.subscribe_pattern(NO_TOPIC)
                 }
-                subscribed => subscribed,
+                Some(subscribed) => subscribed,
             },
             None => consumer.subscribe(config.common.list(TOPICS)),
         };
@@ -305,18 +309,23 @@ async fn next_names(matching: &mut Option<watch::Receiver<Vec<String>>>) -> Opti
 /// The consumer reports the errors of this client, so a failed listing is only repeated.
 async fn watch_topics(
     client: Client,
+    guard: Guard,
     pattern: Pattern,
     metadata_age: Duration,
     names: watch::Sender<Vec<String>>,
 ) {
     loop {
-        if refresh(&client, MetadataRequestFor::AllTopics).await.is_err() {
+        let listed = refresh(&client, MetadataRequestFor::AllTopics).await;
+        let Ok(permissions) = listed.and(guard.permissions().await) else {
             sleep(TOPICS_PAUSE).await;
             continue;
-        }
+        };
         let cluster = client.cluster();
         let topics = cluster.topics().filter(|it| !it.internal && pattern.matches(&it.name));
-        let now: Vec<_> = topics.map(|it| it.name.clone()).collect();
+        let mut now: Vec<_> = topics.map(|it| it.name.clone()).collect();
+        if let Some(permissions) = permissions {
+            now.retain(|name| permissions.allows(Operation::Describe, Resource::Topic(name)));
+        }
         if *names.borrow() != now {
             names.send_replace(now);
         }

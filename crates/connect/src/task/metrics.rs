@@ -58,10 +58,10 @@ const OF_TASK: &[(&str, Figure)] = &[
 
 /// The lines of each metric.
 #[derive(Default)]
-struct Page(BTreeMap<String, String>);
+pub(crate) struct Page(BTreeMap<String, String>);
 
 impl Page {
-    fn add(&mut self, name: &str, labels: &[(&str, &dyn Display)], value: u64) {
+    pub fn add(&mut self, name: &str, labels: &[(&str, &dyn Display)], value: u64) {
         let label = |(label, value): &(&str, &dyn Display)| {
             let text = value.to_string().replace('\\', r"\\").replace('"', "\\\"");
             format!("{label}=\"{}\"", text.replace('\n', r"\n"))
@@ -70,10 +70,16 @@ impl Page {
         let labels = if labels.is_empty() { labels } else { format!("{{{labels}}}") };
         let _ = writeln!(self.0.entry(name.to_owned()).or_default(), "{name}{labels} {value}");
     }
+
+    pub fn write(self, out: &mut String) {
+        for (name, lines) in self.0 {
+            let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+            let _ = write!(out, "# TYPE {name} {kind}\n{lines}");
+        }
+    }
 }
 
-pub(super) fn write(tasks: &[Arc<Status>], buffered_bytes: usize, out: &mut String) {
-    let mut page = Page::default();
+pub(super) fn add(tasks: &[Arc<Status>], buffered_bytes: usize, page: &mut Page) {
     page.add("kafka_connect_worker_task_count", &[], tasks.len() as u64);
     page.add("headwater_connect_source_buffered_bytes", &[], buffered_bytes as u64);
     for tasks in tasks.chunk_by(|a, b| a.connector == b.connector) {
@@ -107,10 +113,6 @@ pub(super) fn write(tasks: &[Arc<Status>], buffered_bytes: usize, out: &mut Stri
             ];
             page.add("kafka_consumer_fetch_manager_records_lag", &labels, lag);
         }
-    }
-    for (name, lines) in page.0 {
-        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-        let _ = write!(out, "# TYPE {name} {kind}\n{lines}");
     }
 }
 

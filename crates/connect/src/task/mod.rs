@@ -5,12 +5,16 @@ mod clients;
 mod creation;
 mod environment;
 mod feed;
+mod guard;
 mod ledger;
 mod mark;
 mod metrics;
 mod outlet;
 mod pipeline;
 mod positions;
+mod predecessor;
+mod registry;
+mod requirements;
 mod secrets;
 mod signals;
 mod sink;
@@ -28,6 +32,8 @@ mod writer;
 pub(crate) use clients::{Clients, OwnProducer, admin_error, produce_error};
 pub(crate) use creation::Creation;
 pub(crate) use environment::{Environment, STOP_TIMEOUT, WORKER_SETTINGS};
+pub(crate) use guard::{Guard, Requirement};
+pub(crate) use metrics::Page;
 pub(crate) use pipeline::Pipeline;
 pub(crate) use secrets::Secrets;
 pub(crate) use verify::VerifyOptions;
@@ -42,13 +48,16 @@ use crate::plugins::{Plugin, Plugins};
 use budget::Budget;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use headwater_client::AdminClient;
 use headwater_connector::{Error, Finding, Json, Properties, Source};
+use headwater_http::Principal;
+use headwater_http::internal::{Authorizer, Permissions};
 use parking_lot::Mutex;
 use status::Status;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use supervisor::{Target, Task, guarded, panicked};
+use supervisor::{Target, Targets, Task, guarded, panicked};
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use tracing::Instrument;
@@ -72,6 +81,8 @@ pub(crate) struct TaskSpec {
     pub tasks: usize,
     /// The connector's config, with its references to providers.
     pub config: Properties,
+    /// The task has this user's permissions, or else the worker's.
+    pub author: Option<Principal>,
     pub is_paused: bool,
     pub is_current: IsCurrent,
 }
@@ -100,7 +111,7 @@ pub(crate) enum TaskEventKind {
 
 /// Controls a task. If the handle is dropped, the task stops in the background.
 pub(crate) struct TaskHandle {
-    target: watch::Sender<Target>,
+    target: watch::Sender<Targets>,
     status: Arc<Status>,
     stop_timeout: Duration,
 }
@@ -127,7 +138,9 @@ impl TaskHandle {
     }
 
     fn aim(&self, target: Target) {
-        self.target.send_modify(|now| *now = if *now == Target::Stop { *now } else { target });
+        self.target.send_modify(|Targets { asked, .. }| {
+            *asked = if *asked == Target::Stop { *asked } else { target };
+        });
     }
 }
 
@@ -141,6 +154,7 @@ impl Drop for TaskHandle {
 struct Shared {
     worker: Environment,
     plugins: Plugins,
+    authorizer: Authorizer,
     store: Store,
     budget: Budget,
     statuses: Mutex<Vec<Weak<Status>>>,
@@ -159,17 +173,9 @@ pub(crate) struct Runtime(Arc<Shared>);
 
 impl Runtime {
     pub async fn start(config: &WorkerConfig, plugins: Plugins) -> Result<Self, StartError> {
-        let refused = |findings: &[Finding]| StartError::new(joined(findings), true);
-        let worker = Environment::new(config).map_err(|it| refused(&it))?;
-        // The defaults of the tasks must work for a connector that overrides nothing.
-        let (mut checked, none) = (Checked::default(), Properties::new());
-        Pipeline::new(&worker.properties, &none, false, &mut checked);
-        Clients::new(&worker, &none, false, &mut checked);
-        for warning in &checked.warnings {
+        let worker = Environment::new(config).map_err(|it| StartError::new(joined(&it), true))?;
+        for warning in worker.check_defaults().map_err(|it| StartError::new(it, true))? {
             tracing::warn!("the worker's setting {warning}");
-        }
-        if !checked.errors.is_empty() {
-            return Err(StartError::new(worker.secrets.hide(&joined(&checked.errors)), true));
         }
         let store = match &config.mode {
             Mode::Standalone { offset_file } => {
@@ -182,7 +188,39 @@ impl Runtime {
         };
         let store = store.map_err(|error| StartError::new(&error, !error.is_transient()))?;
         let budget = Budget::new(worker.memory_bytes);
-        Ok(Self(Arc::new(Shared { worker, plugins, store, budget, statuses: Mutex::default() })))
+        let admin = AdminClient::on(config.connect.client());
+        let authorizer = Authorizer::new("connect", admin, &config.http);
+        let statuses = Mutex::default();
+        Ok(Self(Arc::new(Shared { worker, plugins, authorizer, store, budget, statuses })))
+    }
+
+    pub fn authorizer(&self) -> &Authorizer {
+        &self.0.authorizer
+    }
+
+    /// Checks that the user may use the worker's secrets and files, if the config does. It reads none of them.
+    pub fn authorize_settings(
+        &self,
+        user: &Permissions,
+        config: &Properties,
+    ) -> Result<(), String> {
+        let requirement = requirements::before_reading(&self.0.worker, &self.0.plugins, config);
+        requirement.map_or(Ok(()), |it| it.check(user))
+    }
+
+    /// Checks all that the user needs as this config's author, as far as the config tells it.
+    pub fn authorize(&self, user: &Permissions, config: &Properties) -> Result<(), String> {
+        self.authorize_settings(user, config)?;
+        // A config with errors never runs.
+        let Some(Ok((config, _))) = user.is_enforced().then(|| self.0.read(config)) else {
+            return Ok(());
+        };
+        requirements::of_config(&config).iter().try_for_each(|it| it.check(user))
+    }
+
+    /// A sink's group, if it is not `connect-NAME`.
+    pub fn other_group(&self, name: &str, config: &Properties) -> Option<String> {
+        requirements::other_group(&self.named(name, config).ok()?)
     }
 
     pub fn plugins(&self) -> &Plugins {
@@ -230,10 +268,12 @@ impl Runtime {
         let mut statuses = self.0.statuses.lock();
         statuses.retain(|it| it.strong_count() > 0);
         statuses.push(Arc::downgrade(&status));
-        let first = if spec.is_paused { Target::Pause } else { Target::Run };
-        let (sender, target) = watch::channel(first);
-        let shared = Arc::clone(&self.0);
-        let task = Task { spec, shared, status: Arc::clone(&status), events, target };
+        let asked = if spec.is_paused { Target::Pause } else { Target::Run };
+        let (sender, target) = watch::channel(Targets { asked, allowed: Target::Run });
+        let (shared, targets) = (Arc::clone(&self.0), sender.clone());
+        let guard = Guard::new(&shared.authorizer, spec.author.clone());
+        let task =
+            Task { spec, shared, status: Arc::clone(&status), events, guard, targets, target };
         tokio::spawn(task.run().instrument(span));
         TaskHandle { target: sender, status, stop_timeout: self.0.worker.stop_timeout }
     }
@@ -315,14 +355,14 @@ impl Runtime {
         Ok(self.0.read(&config)?.0)
     }
 
-    /// Appends the figures of all tasks in the text format of Prometheus.
-    pub fn write_metrics(&self, out: &mut String) {
+    /// Adds the figures of this worker's tasks.
+    pub fn add_metrics(&self, page: &mut Page) {
         let statuses = self.0.statuses.lock().clone();
         let mut tasks: Vec<_> = statuses.iter().rev().filter_map(Weak::upgrade).collect();
         // A task that is still stopping gives way to its successor.
         tasks.sort_by_key(|it| (it.connector.clone(), it.task));
         tasks.dedup_by_key(|it| (it.connector.clone(), it.task));
-        metrics::write(&tasks, self.0.budget.used_bytes(), out);
+        metrics::add(&tasks, self.0.budget.used_bytes(), page);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::budget::{Credit, Share};
 use super::clients::{is_too_large, produce_error};
-use super::creation::create_missing;
+use super::creation::{create_missing, need_to_write};
 use super::ledger::Ledger;
 use super::pipeline::{Encoded, Fault, Pipeline};
 use super::supervisor::Usage;
@@ -252,6 +252,7 @@ impl<'a> Outlet<'a> {
         if new.is_empty() {
             return Ok(());
         }
+        Box::pin(need_to_write(&task.guard, &self.admin, &new)).await?;
         if config.creation.has_rules() {
             let rule = |topic: &str, _| config.creation.rule(topic).cloned();
             Box::pin(create_missing(&self.admin, new.clone(), rule)).await?;

@@ -1,6 +1,8 @@
 //! The way of one record through the transforms and the converters.
 
-use super::environment::{REGISTRY, below};
+use super::environment::below;
+use super::guard::Guard;
+use super::registry;
 use crate::connector_config::Checked;
 use crate::convert::{ConvertError, Converter, HeaderConverter, Part, for_reading};
 use bytes::Bytes;
@@ -26,6 +28,8 @@ struct Step<C> {
     converter: C,
     stage: &'static str,
     class: String,
+    /// The converter may have the worker's login to a registry.
+    is_privileged: bool,
 }
 
 impl<C> Step<C> {
@@ -40,24 +44,24 @@ impl<C> Step<C> {
         let class_in = |properties: &Properties| {
             properties.get(name).map(|it| it.trim().to_owned()).filter(|it| !it.is_empty())
         };
-        let (class, mut properties) = match class_in(config) {
+        let (class, mut properties, origin) = match class_in(config) {
             Some(class) => {
                 let own = below(config, &prefix);
                 let unknown = crate::convert::warnings(&class, &own).into_iter();
                 let named = |it: Finding| Finding::new(format!("{prefix}{}", it.name), it.message);
                 checked.warnings.extend(unknown.map(named));
-                (class, own)
+                (class, own, registry::Origin::Connector)
             }
             None => {
                 let idle = config.keys().filter(|it| it.starts_with(&prefix));
                 let message = format!("it is ignored unless the connector also sets {name}");
                 checked.warnings.extend(idle.map(|it| Finding::new(it, &message)));
-                (class_in(worker).unwrap_or_else(|| default.to_owned()), below(worker, &prefix))
+                let class = class_in(worker).unwrap_or_else(|| default.to_owned());
+                (class, below(worker, &prefix), registry::Origin::Worker)
             }
         };
-        if let Some(url) = worker.get(REGISTRY.name) {
-            properties.entry(REGISTRY.name.to_owned()).or_insert_with(|| url.clone());
-        }
+        let is_privileged = registry::inherit(worker, &mut properties, origin)
+            || origin == registry::Origin::Worker;
         let converter = new(&class, &properties).map_err(|mut findings| {
             for finding in &mut findings {
                 finding.name = match finding.name.as_str() {
@@ -68,7 +72,7 @@ impl<C> Step<C> {
             }
             findings
         });
-        Some(Self { converter: checked.keep(converter)?, stage, class })
+        Some(Self { converter: checked.keep(converter)?, stage, class, is_privileged })
     }
 
     fn fault(&self, error: &ConvertError) -> Fault {
@@ -146,6 +150,14 @@ impl Pipeline {
         let header = Step::new(names, both, checked, HeaderConverter::new);
         let chain = checked.keep(Chain::new(config));
         Some(Self { key: key?, value: value?, header: header?, chain: chain? })
+    }
+
+    /// Makes the converters ask the guard before they use a subject. Another registry checks its own logins.
+    pub(super) fn guarded(mut self, guard: &Guard) -> Self {
+        for step in [&mut self.key, &mut self.value].into_iter().filter(|it| it.is_privileged) {
+            step.converter.set_guard(guard);
+        }
+        self
     }
 
     /// The converters of keys and of values.

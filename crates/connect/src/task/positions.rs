@@ -5,11 +5,13 @@ use super::feed::Partitions;
 use super::mark::{Mark, Scope, reader_name};
 use super::start::{Facts, Start, Stored};
 use super::status::{Status, now_ms};
+use futures_util::future::join_all;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use headwater_client::admin::{
     ConfigResource, DescribeConfigs, ListOffsets, OffsetSpec, PartitionKey,
 };
-use headwater_client::{AdminClient, Client, MetadataRequestFor};
+use headwater_client::core::{Partition, metadata_request};
+use headwater_client::{AdminClient, BrokerId, Client, Cluster, Destination, MetadataRequestFor};
 use headwater_connector::{ByteString, Error, SinkPosition, StartReason, Topics, async_trait};
 use headwater_consumer::{
     Checkpoint, CommittedOffset, ConsumerHandle, Isolation, OffsetReset, TopicIdentity,
@@ -17,12 +19,20 @@ use headwater_consumer::{
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+use tokio::time::timeout;
 
 /// A task verifies so many partitions at once. Each check fetches one batch.
 const VERIFICATIONS_AT_ONCE: usize = 8;
 
 /// A task remembers its last commit for so many partitions.
 const REMEMBERED_MAX: usize = 10_000;
+
+/// A replica has so long to name its partition's leader epoch.
+const EPOCH_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// The first version of Metadata that has leader epochs.
+const EPOCH_VERSION: i16 = 7;
 
 const GROUP_RETENTION: &str = "offsets.retention.minutes";
 
@@ -62,6 +72,21 @@ async fn list(
         offsets.extend(offset.map(|offset| ((&key).into(), offset)));
     }
     Ok(offsets)
+}
+
+/// Whether a replica knows a later leader than `known` names. A new leader is one of the replicas, and knows its epoch.
+pub(super) async fn has_newer_leader(client: &Client, topic: &str, known: &Partition) -> bool {
+    let replicas = known.replicas.iter().filter(|it| !known.offline.contains(it));
+    let asking = Vec::from_iter(replicas.map(|it| leader_epoch(client, *it, topic, known.index)));
+    join_all(asking).await.into_iter().flatten().any(|epoch| epoch > known.leader_epoch.0)
+}
+
+async fn leader_epoch(client: &Client, broker: BrokerId, topic: &str, index: i32) -> Option<i32> {
+    let request = metadata_request(&MetadataRequestFor::Topics(vec![topic.into()]), EPOCH_VERSION);
+    let broker = Destination::Broker(broker);
+    let answer = timeout(EPOCH_TIME_MAX, client.call(&broker, &request)).await.ok()?.ok()?;
+    let partition = answer.topics.first()?.partitions.iter().find(|it| it.partition_index == index);
+    partition.map(|it| it.leader_epoch)
 }
 
 /// Answers a sink's questions about the cluster that its consumer reads.
@@ -156,6 +181,7 @@ impl Positions {
         memory: &Memory,
     ) -> Result<BTreeMap<TopicPartition, Started>, Error> {
         let groups = self.committed(partitions.iter().cloned()).await?;
+        let cluster = self.admin.client().cluster();
         // The ends come after the stored offsets, so a valid offset never lies beyond them.
         let ask = |spec| list(&self.admin, partitions, spec, Isolation::ReadUncommitted);
         let (firsts, ends) = tokio::try_join!(ask(OffsetSpec::Earliest), ask(OffsetSpec::Latest))?;
@@ -186,7 +212,7 @@ impl Positions {
                 retention_ms,
                 now_ms: now_ms(),
             };
-            deciding.push(self.decide(partition, facts, identity));
+            deciding.push(self.decide(partition, facts, identity, &cluster));
         }
         let started = stream::iter(deciding).buffer_unordered(VERIFICATIONS_AT_ONCE);
         let started: BTreeMap<_, Started> = started.try_collect().await?;
@@ -216,11 +242,13 @@ impl Positions {
         committing.await.map_err(|error| consumer_error(&error))
     }
 
+    /// `cluster` is the metadata from before the task asked for the log's end.
     async fn decide(
         &self,
         partition: &TopicPartition,
         mut facts: Facts,
         identity: TopicIdentity,
+        cluster: &Cluster,
     ) -> Result<(TopicPartition, Started), Error> {
         let mut verdicts: Vec<(Checkpoint, bool)> = Vec::new();
         for stored in [&mut facts.own, &mut facts.group, &mut facts.earlier].into_iter().flatten() {
@@ -231,6 +259,14 @@ impl Positions {
                 None => self.has_diverged(partition, &record).await?,
             };
             verdicts.push((record, stored.has_diverged));
+        }
+        // A deposed leader lacks the newest records, which looks like a restore.
+        let (client, topic) = (self.admin.client(), &*partition.topic);
+        let known = cluster.topic(topic).and_then(|it| it.partitions.get(&partition.partition));
+        if let Some(known) = known.filter(|_| facts.lacks_records())
+            && has_newer_leader(client, topic, known).await
+        {
+            return Err(Error::transient(format_args!("{partition} has a new leader")));
         }
         let start = facts.decide().ok_or_else(|| {
             Error::fatal(format_args!(

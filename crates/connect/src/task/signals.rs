@@ -4,7 +4,9 @@
 //! and a group cannot skip each other's signals.
 
 use super::clients::{Reader, admin_error, consumer_error};
-use super::{Environment, Secrets};
+use super::guard::{Guard, Requirement};
+use super::supervisor::Task;
+use super::{Secrets, requirements};
 use headwater_client::ErrorCode;
 use headwater_client::admin::{ListGroupOffsets, OffsetSpec};
 use headwater_connector::{Error, Properties, SignalRecord, SignalTopic};
@@ -42,7 +44,7 @@ struct Queue {
 impl Signals {
     pub fn poll(
         &self,
-        (worker, secrets): (&Environment, &Secrets),
+        (task, secrets): (&Task, &Secrets),
         topic: &SignalTopic,
         position: Option<&str>,
     ) -> Result<Option<SignalRecord>, Error> {
@@ -51,7 +53,7 @@ impl Signals {
             Some(queue) if queue.position.as_deref() == position => queue,
             // A source that could not apply a signal asks for it again.
             other => {
-                let receiver = start(worker, topic, position)?;
+                let receiver = start(task, topic, position)?;
                 other.insert(Queue { receiver, position: position.map(str::to_owned) })
             }
         };
@@ -75,6 +77,9 @@ struct Position {
 
 struct Follower {
     reader: Reader,
+    guard: Guard,
+    /// The permissions to read the topic with this consumer.
+    requirements: Vec<Requirement>,
     topic: String,
     group: Option<String>,
     position: Position,
@@ -84,7 +89,7 @@ struct Follower {
 }
 
 fn start(
-    worker: &Environment,
+    task: &Task,
     topic: &SignalTopic,
     stored: Option<&str>,
 ) -> Result<mpsc::Receiver<Outcome>, Error> {
@@ -96,19 +101,23 @@ fn start(
              store the offset without that field",
         )
     })?;
-    let mut own = topic.consumer.clone();
+    let (worker, mut own) = (&task.shared.worker, topic.consumer.clone());
     let group = own.remove("group.id");
     // The worker's own address is no redirection, so the consumer keeps the worker's login.
     own.retain(|name, it| name != "bootstrap.servers" || worker.properties.get(name) != Some(it));
     let overrides = own.into_iter().map(|(name, it)| (format!("consumer.override.{name}"), it));
-    let reader = Reader::new(worker, &Properties::from_iter(overrides), None, OffsetReset::None);
+    let overrides = Properties::from_iter(overrides);
+    let mut requirements = Vec::from_iter(requirements::of_settings(worker, &overrides));
+    requirements.push(Requirement::ReadTopic(topic.name.clone()));
+    let reader = Reader::new(worker, &overrides, None, OffsetReset::None);
     let reader = reader.map_err(|error| {
         let error = error.to_string().replace("consumer.override.", "signal.consumer.");
         Error::fatal(format_args!("the consumer for signals cannot start: {error}"))
     })?;
     let (sender, receiver) = mpsc::channel(RECORDS_AHEAD);
-    let (topic, ended) = (topic.name.clone(), sender.clone());
-    let follower = Follower { reader, topic, group, position, sender, error: None };
+    let (topic, guard, ended) = (topic.name.clone(), task.guard.clone(), sender.clone());
+    let follower =
+        Follower { reader, guard, requirements, topic, group, position, sender, error: None };
     let work = async move {
         tokio::select! {
             () = ended.closed() => {}
@@ -120,7 +129,7 @@ fn start(
 }
 
 impl Follower {
-    /// No error of the topic stops the source's changes.
+    /// No error of the topic stops the source's changes. The guard does, if the author lacks a permission.
     async fn run(mut self) {
         loop {
             let Err(error) = self.follow().await else { continue };
@@ -136,6 +145,7 @@ impl Follower {
     }
 
     async fn follow(&mut self) -> Result<(), Error> {
+        self.guard.need(self.requirements.clone()).await?;
         self.assign().await?;
         let mut deadline = Instant::now() + RECOVERY_TIME;
         if self.error.is_none() {
@@ -185,6 +195,7 @@ impl Follower {
     /// The offsets that Debezium has left.
     async fn committed(&self) -> Result<BTreeMap<i32, i64>, Error> {
         let Some(group) = self.group.clone() else { return Ok(BTreeMap::new()) };
+        self.guard.need(vec![Requirement::DescribeGroup(group.clone())]).await?;
         let call = ListGroupOffsets { groups: vec![group], require_stable: false };
         let offsets = match self.reader.admin.list_group_offsets(call).await.into_values().next() {
             Some(Ok(offsets)) => offsets,

@@ -3,9 +3,11 @@
 //! Each partition starts where `positions` says. If its log changes while it is open, it is closed and starts again.
 
 use super::feed::{Feed, Next, Partitions};
+use super::guard::Requirement;
 use super::mark::Mark;
 use super::pipeline::Pipeline;
 use super::positions::{self, ClusterTopics, Marks, Positions, Started, named, unnamed};
+use super::predecessor;
 use super::status::now_ms;
 use super::supervisor::{End, Target, Task, Usage};
 use super::tolerance::{DeadLetters, Tolerance};
@@ -48,12 +50,17 @@ pub(super) async fn run(
     context.reporter = Some(Arc::new(Reports(reporter)));
     let (group, admin) = config.clients.sink_group()?;
     context.topics = Some(Arc::new(ClusterTopics(admin.clone())));
+    let is_first = kept.is_none();
     let starting = async {
         let parts = async {
             let reader = positions::reader(&admin, &group).await?;
             context.reader.clone_from(&reader);
             let sink = sink.start(&config.own, context).await?;
-            Ok::<_, Error>((reader, sink, DeadLetters::open(tolerance).await?))
+            let letters = DeadLetters::open(tolerance).await?;
+            if is_first {
+                predecessor::remove(task, &admin, &group).await;
+            }
+            Ok::<_, Error>((reader, sink, letters))
         };
         tokio::select! {
             parts = parts => parts.map(Some),
@@ -162,6 +169,9 @@ impl Run<'_> {
     }
 
     async fn start(&mut self, new: Partitions) -> Result<(), Error> {
+        let task = self.task;
+        let topics = new.iter().map(|it| Requirement::ReadTopic(it.topic.to_string())).collect();
+        let Some(()) = self.ask(task.guard.need(topics)).await? else { return Ok(()) };
         let names: Vec<_> = new.iter().map(named).collect();
         let own = self.feed.during(self.writer.sink.positions(&names)).await?;
         let (positions, memory) = (self.positions.clone(), self.feed.memory.clone());

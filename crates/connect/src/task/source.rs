@@ -74,7 +74,7 @@ impl SourceContext for Context<'_> {
         topic: &SignalTopic,
         position: Option<&str>,
     ) -> Result<Option<SignalRecord>, Error> {
-        self.signals.poll((&self.run.task.shared.worker, &self.run.config.secrets), topic, position)
+        self.signals.poll((self.run.task, &self.run.config.secrets), topic, position)
     }
 }
 

@@ -87,6 +87,12 @@ impl Facts {
         Some(Start { mark, reason, expired, overrides_group })
     }
 
+    /// Whether the log seems to have lost a record before a stored offset.
+    pub fn lacks_records(&self) -> bool {
+        let mut stored = [self.own, self.group, self.earlier].into_iter().flatten();
+        stored.any(|it| self.change(&it) == Some(Restored))
+    }
+
     /// Compares the task's last commit with the group's offset.
     fn with_current_memory(&self) -> Self {
         let mut facts = self.clone();
@@ -256,6 +262,7 @@ mod tests {
         ];
         for (case, own, group, next, reason) in cases {
             assert_eq!(outcome(facts(own, group)), (next, reason), "{case}");
+            assert!(reason != Restored || facts(own, group).lacks_records(), "{case}");
         }
     }
 

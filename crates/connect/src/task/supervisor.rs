@@ -1,9 +1,10 @@
 //! The life of one task: start, pause, restart after a transient error, failure and stop.
 
 use super::feed::Feed;
+use super::guard::{CHECK_INTERVAL, Guard, Requirement};
 use super::status::Status;
 use super::transactions::Transactional;
-use super::{Shared, TaskEvent, TaskEventKind, TaskSpec, sink, source, tolerance};
+use super::{Shared, TaskEvent, TaskEventKind, TaskSpec, requirements, sink, source, tolerance};
 use crate::plugins::Plugin;
 use futures_util::FutureExt;
 use headwater_connector::{ByteString, Error};
@@ -26,12 +27,25 @@ const TOPICS_EVERY: Duration = Duration::from_secs(5);
 /// A task logs the count of its skipped and dropped records so often.
 const LOSSES_EVERY: Duration = Duration::from_secs(10);
 
-/// The state that the task's handle asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// The state that a task aims for. A later one wins over an earlier one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Target {
     Run,
     Pause,
     Stop,
+}
+
+/// The targets of the task's handle and of its guard.
+#[derive(Clone, Copy)]
+pub(super) struct Targets {
+    pub asked: Target,
+    pub allowed: Target,
+}
+
+impl Targets {
+    fn effective(self) -> Target {
+        self.asked.max(self.allowed)
+    }
 }
 
 /// The end of a run without an error.
@@ -39,7 +53,7 @@ pub(super) enum Target {
 pub(super) enum End {
     /// The source has nothing more to send.
     Finished,
-    /// The handle has asked for it.
+    /// The handle or the guard has asked for it.
     Halted,
 }
 
@@ -55,7 +69,10 @@ pub(super) struct Task {
     pub shared: Arc<Shared>,
     pub status: Arc<Status>,
     pub events: mpsc::UnboundedSender<TaskEvent>,
-    pub target: watch::Receiver<Target>,
+    pub guard: Guard,
+    pub targets: watch::Sender<Targets>,
+    /// The handle learns of the task's end when this is dropped.
+    pub target: watch::Receiver<Targets>,
 }
 
 impl Task {
@@ -76,15 +93,19 @@ impl Task {
             // A busy task uses up each turn that the runtime gives it, so it comes last.
             biased;
             never = self.announce() => match never {},
+            never = self.enforce() => match never {},
             () = log_losses => Ok(()),
             error = overdue => Err(error),
             outcome = guarded(Box::pin(self.supervise())) => outcome,
         };
         self.status.log_losses(&mut logged);
-        let Err(error) = outcome else { return };
+        let denial = self.guard.denial().map(|it| {
+            Error::fatal(format_args!("the connector has the permissions of its author: {it}"))
+        });
+        let Some(error) = denial.or(outcome.err()) else { return };
         let error = self.status.hide(&error);
         self.status.remember(error.clone());
-        if self.target() == Target::Stop {
+        if self.target.borrow().asked == Target::Stop {
             tracing::warn!(error, "the task has stopped uncleanly");
         } else {
             tracing::error!(error, "the task has failed");
@@ -101,11 +122,19 @@ impl Task {
             if self.target() == Target::Stop {
                 break;
             }
+            let Shared { worker, plugins, .. } = &*self.shared;
+            let first = requirements::before_reading(worker, plugins, &self.spec.config);
+            if !self.is_granted(Vec::from_iter(first)).await {
+                continue;
+            }
             // Each start asks the providers again, so a restart picks a new password up.
             let (config, pipeline) = self.shared.read(&self.spec.config)?;
             self.status.secrets.lock().clone_from(&config.secrets);
             self.status.is_source.get_or_init(|| matches!(config.plugin, Plugin::Source(_)));
-            let began = Instant::now();
+            if !self.is_granted(requirements::of_config(&config)).await {
+                continue;
+            }
+            let (pipeline, began) = (pipeline.guarded(&self.guard), Instant::now());
             let outcome = match &config.plugin {
                 Plugin::Source(it) => {
                     source::run(self, &config, &**it, pipeline, &mut kept.transactional).await
@@ -113,6 +142,7 @@ impl Task {
                 Plugin::Sink(it) => sink::run(self, &config, &**it, pipeline, &mut kept.feed).await,
             };
             match outcome {
+                _ if self.guard.denial().is_some() => break,
                 Ok(End::Halted) => continue,
                 Ok(End::Finished) => break self.until(|target| target == Target::Stop).await,
                 Err(error) if error.is_transient() => self.status.note(&error),
@@ -130,6 +160,39 @@ impl Task {
             drop(producer.close().await);
         }
         Ok(())
+    }
+
+    /// Gives false if the task must stop, or after it has waited for ACLs that could not be read.
+    async fn is_granted(&self, requirements: Vec<Requirement>) -> bool {
+        let asking = async {
+            let is_granted = self.guard.need(requirements).await.is_ok();
+            if !is_granted {
+                sleep(CHECK_INTERVAL).await;
+            }
+            is_granted
+        };
+        tokio::select! {
+            biased;
+            is_granted = asking => is_granted,
+            () = self.until(|target| target == Target::Stop) => false,
+        }
+    }
+
+    /// Pauses the task while the ACLs cannot be read. After a denial it stops the task, which stores its offsets.
+    async fn enforce(&self) -> Infallible {
+        let allow = |target| {
+            self.targets.send_if_modified(|it| std::mem::replace(&mut it.allowed, target) != target)
+        };
+        let report = |failure: Option<Error>| {
+            let is_new = allow(if failure.is_some() { Target::Pause } else { Target::Run });
+            if let Some(error) = failure.filter(|_| is_new) {
+                tracing::warn!(%error, "the task pauses until the worker can read the ACLs");
+                self.status.remember(format!("the task is paused. {error}"));
+            }
+        };
+        self.guard.denied(report).await;
+        allow(Target::Stop);
+        std::future::pending().await
     }
 
     async fn back_off(&self, pause: Duration, kept: &mut Kept) {
@@ -163,12 +226,12 @@ impl Task {
     }
 
     pub fn target(&self) -> Target {
-        *self.target.borrow()
+        self.target.borrow().effective()
     }
 
     /// `is_reached` must accept `Stop`, which is the last target.
     pub async fn until(&self, is_reached: impl Fn(Target) -> bool) {
-        let _ = self.target.clone().wait_for(|target| is_reached(*target)).await;
+        let _ = self.target.clone().wait_for(|it| is_reached(it.effective())).await;
     }
 
     /// Java's id for a client of this task.

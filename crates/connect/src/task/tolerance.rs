@@ -1,7 +1,7 @@
 //! The settings `errors.*`: retries, skipped records and dead letters.
 
 use super::clients::{OwnProducer, is_too_large, produce_error};
-use super::creation::create_missing;
+use super::creation::{create_missing, need_to_write};
 use super::environment::duration;
 use super::pipeline::Fault;
 use super::supervisor::Task;
@@ -116,7 +116,9 @@ impl<'a> DeadLetters<'a> {
                 let replication_factor = i16::try_from(replicas).ok().filter(|it| *it > 0);
                 Some(NewTopic { partitions: Some(1), replication_factor, ..NewTopic::default() })
             };
-            create_missing(&config.clients.admin(), vec![topic.to_owned()], rule).await?;
+            let (admin, topics) = (config.clients.admin(), vec![topic.to_owned()]);
+            need_to_write(&task.guard, &admin, &topics).await?;
+            create_missing(&admin, topics, rule).await?;
             producer = Some(config.clients.producer(task.client_id("dlq-producer"))?);
         }
         Ok(Self { tolerance, producer, deliveries: Vec::new() })

@@ -145,6 +145,18 @@ async fn a_standalone_worker_runs_the_connectors_that_it_is_given() {
     probe.until_on("").await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_default_session_grows_if_the_brokers_demand_it() {
+    let broker = headwater_broker::testing::TestBroker::start_with([
+        ("group.initial.rebalance.delay.ms", "0"),
+        ("group.min.session.timeout.ms", "8000"),
+    ]);
+    let refusal = worker(&broker, "session.timeout.ms=6000").start().await.unwrap_err();
+    assert!(refusal.is_permanent(), "{refusal}");
+    let with_default = worker(&broker, "session.timeout.ms=").start().await.unwrap();
+    until(async || with_default.is_leader(), true).await;
+}
+
 /// A member with the protocols of Java's worker.
 struct Java;
 

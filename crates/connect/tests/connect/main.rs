@@ -1,5 +1,6 @@
 //! Workers on real brokers, over HTTP.
 
+mod access;
 mod cluster;
 mod rest;
 mod secured;

@@ -95,11 +95,16 @@ async fn without_the_right_to_transactions_only_exactly_once_is_refused() {
     let mut properties = security.client_properties("broker");
     properties.push(("bootstrap.servers".to_owned(), broker.bootstrap().to_owned()));
     let admin = AdminClient::from_properties(properties).unwrap();
-    let acls = [ResourceType::Topic, ResourceType::Group]
-        .map(|kind| Resource::literal(kind, "*"))
-        .map(|resource| Acl::allow("User:alice", Operation::All, resource).unwrap());
+    let acls = [
+        (Operation::All, Resource::literal(ResourceType::Topic, "*")),
+        (Operation::All, Resource::literal(ResourceType::Group, "*")),
+        (Operation::Describe, Resource::CLUSTER),
+        (Operation::AlterConfigs, Resource::CLUSTER),
+    ];
+    // The worker is Alice, and its callers have no login.
+    let acls = acls.map(|(operation, resource)| Acl::allow("User:*", operation, resource).unwrap());
     assert!(admin.create_acls(acls.into()).await.iter().all(Result::is_ok));
-    until(async || admin.describe_acls(AclFilter::default()).await.unwrap().len(), 2).await;
+    until(async || admin.describe_acls(AclFilter::default()).await.unwrap().len(), 4).await;
 
     let worker = start(as_alice(&broker, &security, &folder, "")).await.unwrap();
     copy_a_file(&worker, &folder).await;

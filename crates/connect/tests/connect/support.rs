@@ -40,11 +40,20 @@ pub fn worker(broker: &TestBroker, settings: &str) -> Worker {
 
 /// `line` is a method and a path.
 pub async fn call(worker: &RunningWorker, line: &str, body: Json) -> (u16, Json) {
+    call_with(worker, Vec::new(), line, body).await
+}
+
+pub async fn call_with(
+    worker: &RunningWorker,
+    headers: Vec<(&'static str, String)>,
+    line: &str,
+    body: Json,
+) -> (u16, Json) {
     let (method, path) = line.split_once(' ').unwrap();
     let url = worker.url() + path;
     let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
     let response =
-        Call { method, body, timeout: PATIENCE, ..Call::get(&url) }.send().await.unwrap();
+        Call { method, headers, body, timeout: PATIENCE, ..Call::get(&url) }.send().await.unwrap();
     let text = || Json::from(String::from_utf8_lossy(&response.body));
     (response.status, serde_json::from_slice(&response.body).unwrap_or_else(|_| text()))
 }

@@ -55,6 +55,28 @@ async fn unknown_settings_warn_and_findings_hide_secrets() {
 }
 
 #[test]
+fn a_check_rejects_what_a_start_rejects() {
+    let directory = tempfile::tempdir().unwrap();
+    let damaged = directory.path().join("offsets");
+    std::fs::write(&damaged, "text").unwrap();
+    let login = "schema.registry.url=http://registry schema.registry.basic.auth.user.info=hunter2";
+    for (lines, expected) in [
+        ("value.converter=a.B", "value.converter"),
+        ("key.converter=AvroConverter", "key.converter.schema.registry.url"),
+        (login, "USER:PASSWORD"),
+        (&*format!("offset.storage.file.filename={}", damaged.display()), "damaged"),
+        (
+            &*format!("offset.storage.file.filename={}/a/b", directory.path().display()),
+            "offset file",
+        ),
+    ] {
+        let config = crate::WorkerConfig::from_properties(properties(lines)).unwrap();
+        let error = crate::Worker::new(config).check_clients().unwrap_err();
+        assert!(error.contains(expected) && !error.contains("hunter2"), "{lines}: {error}");
+    }
+}
+
+#[test]
 fn a_check_passes_over_monitoring_interceptors_and_rejects_others() {
     let check = |class: &str| {
         let given = properties(&format!("consumer.interceptor.classes={class}"));

@@ -3,6 +3,7 @@
 mod configs;
 mod connectors;
 mod exactly_once;
+mod guard;
 mod offsets;
 mod positions;
 mod sinks;
@@ -30,7 +31,7 @@ const WORKER: &str = "offset.flush.interval.ms=20 task.shutdown.graceful.timeout
     key.converter=org.apache.kafka.connect.storage.StringConverter
     value.converter=org.apache.kafka.connect.json.JsonConverter value.converter.schemas.enable=false";
 
-fn properties(lines: &str) -> Properties {
+pub(super) fn properties(lines: &str) -> Properties {
     let pairs = lines.split_whitespace().filter_map(|line| line.split_once('='));
     pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
 }
@@ -90,20 +91,15 @@ impl Rig {
     }
 
     fn spawn(&self, task: usize, config: &str) -> Running {
-        self.spawn_as(task, config, Arc::new(|| Box::pin(async { Ok(true) })))
+        self.run(spec(task, config))
     }
 
     fn spawn_as(&self, task: usize, config: &str, is_current: super::IsCurrent) -> Running {
+        self.run(TaskSpec { is_current, ..spec(task, config) })
+    }
+
+    fn run(&self, spec: TaskSpec) -> Running {
         let (sender, events) = mpsc::unbounded_channel();
-        let config = properties(config);
-        let spec = TaskSpec {
-            connector: "c".to_owned(),
-            task,
-            tasks: 2,
-            config,
-            is_paused: false,
-            is_current,
-        };
         Running { handle: self.runtime.spawn(spec, sender), events }
     }
 
@@ -118,9 +114,20 @@ impl Rig {
 
     /// The value in the first line of the metrics that begins so.
     fn metric(&self, beginning: &str) -> Option<u64> {
-        let mut page = String::new();
-        self.runtime.write_metrics(&mut page);
-        page.lines().find(|it| it.starts_with(beginning))?.rsplit(' ').next()?.parse().ok()
+        self.metrics()
+            .lines()
+            .find(|it| it.starts_with(beginning))?
+            .rsplit(' ')
+            .next()?
+            .parse()
+            .ok()
+    }
+
+    fn metrics(&self) -> String {
+        let (mut page, mut text) = (super::Page::default(), String::new());
+        self.runtime.add_metrics(&mut page);
+        page.write(&mut text);
+        text
     }
 
     async fn read(&self, topic: &str) -> Vec<Record> {
@@ -130,6 +137,18 @@ impl Rig {
     async fn numbers_in(&self, topic: &str) -> Vec<i64> {
         let records = self.read(topic).await;
         records.iter().map(|it| serde_json::from_slice(it.value().unwrap()).unwrap()).collect()
+    }
+}
+
+fn spec(task: usize, config: &str) -> TaskSpec {
+    TaskSpec {
+        connector: "c".to_owned(),
+        task,
+        tasks: 2,
+        config: properties(config),
+        author: None,
+        is_paused: false,
+        is_current: Arc::new(|| Box::pin(async { Ok(true) })),
     }
 }
 

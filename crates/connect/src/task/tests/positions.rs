@@ -252,3 +252,21 @@ async fn an_offset_of_the_first_release_continues_and_gets_a_checkpoint() {
     assert_eq!((&content.rows, &content.reasons), (&Vec::from_iter(20..50), &vec![Continued]));
     assert!(content.positions.values().all(|it| it.next == 50 && it.checkpoint.is_some()));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_replicas_expose_a_leader_of_an_earlier_epoch() {
+    use crate::task::positions::{has_newer_leader, refresh};
+    let broker = headwater_broker::testing::TestBroker::start();
+    create(&broker, "in", 1, "").await;
+    let admin = admin(&broker);
+    let client = admin.client();
+    until("the topic", async || {
+        refresh(client, headwater_client::MetadataRequestFor::AllTopics).await.unwrap();
+        client.cluster().leader("in", 0).is_some()
+    })
+    .await;
+    let mut known = client.cluster().topic("in").unwrap().partitions[&0].clone();
+    assert!(!has_newer_leader(client, "in", &known).await);
+    known.leader_epoch.0 -= 1;
+    until("the epoch", async || has_newer_leader(client, "in", &known).await).await;
+}

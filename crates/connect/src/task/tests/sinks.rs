@@ -275,3 +275,35 @@ async fn a_pattern_with_look_ahead_finds_later_topics() {
     rig.until_committed(3).await;
     assert_eq!(Vec::from_iter(rig.table.content.lock().owners.keys()), [&("in".into(), 0)]);
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_does_not_wait_for_the_session_of_its_crashed_predecessor() {
+    let broker = headwater_broker::testing::TestBroker::start_with([
+        ("group.consumer.session.timeout.ms", "3600000"),
+        ("group.consumer.max.session.timeout.ms", "3600000"),
+    ]);
+    let rig = Rig::on(broker, "").await;
+    create(&rig.broker, "in", 1, "").await;
+    rig.feed(0..3).await;
+    let settings = format!(
+        "bootstrap.servers={} group.id=connect-c client.id=connector-consumer-c-0 auto.offset.reset=earliest
+         enable.auto.commit=false",
+        rig.broker.bootstrap()
+    );
+    // The consumer's runtime ends first, so it never leaves its group.
+    let crash = move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(async {
+            let mut consumer =
+                super::Consumer::from_properties(super::properties(&settings)).unwrap();
+            consumer.subscribe(["in"]).unwrap();
+            consumer.poll_one().await.unwrap();
+            std::mem::forget(consumer);
+        });
+    };
+    tokio::task::spawn_blocking(crash).await.unwrap();
+    assert_eq!(rig.members().await.len(), 1);
+    let _task = rig.spawn(0, TABLE);
+    rig.until_committed(3).await;
+    assert_eq!(rig.members().await.len(), 1);
+}

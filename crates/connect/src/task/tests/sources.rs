@@ -84,8 +84,7 @@ async fn a_silent_broker_holds_all_sources_within_one_budget() {
     rig.broker.resume();
     until("the end", async || rig.stored(config, "next").await == 1000).await;
     until("a free budget", async || {
-        let mut metrics = String::new();
-        rig.runtime.write_metrics(&mut metrics);
+        let metrics = rig.metrics();
         metrics.contains("source_buffered_bytes 0\n")
             && metrics.contains("records_total{connector=\"c\",task=\"1\"} 1000\n")
     })

@@ -17,7 +17,7 @@ mod transforms;
 
 use super::clients::Reader;
 use super::supervisor::guarded;
-use super::{Pipeline, Runtime, Shared};
+use super::{Guard, Pipeline, Requirement, Runtime, Shared};
 use crate::connector_config::{ConnectorConfig, NAME};
 use crate::offsets::Partition;
 use crate::plugins::Plugin;
@@ -25,6 +25,7 @@ use comparison::Comparison;
 use headwater_client::admin::OffsetSpec;
 use headwater_connector::{Error, Json, Progress, Properties, ScanTable, Source, Watermark, json};
 use headwater_consumer::OffsetReset;
+use headwater_http::Principal;
 use scan::Scan;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -42,6 +43,8 @@ pub(crate) struct VerifyOptions {
     pub tables: Vec<String>,
     /// The limit of each wait for the connector or a topic.
     pub wait: Duration,
+    /// This user must be allowed to read the topics, because the report shows their keys.
+    pub caller: Option<Principal>,
 }
 
 #[derive(Clone, Copy)]
@@ -94,10 +97,15 @@ struct Verification<'a> {
 impl Verification<'_> {
     async fn run(&self, pipeline: Pipeline) -> Result<Json, Error> {
         let given = self.config.own.given();
+        let guard = Guard::new(&self.shared.authorizer, self.options.caller.clone());
+        let pipeline = pipeline.guarded(&guard);
         show(self.progress, Phase::Waiting, 0, 0);
         let (tables, start) = self.scan(None).await?;
         let mut comparison =
             Comparison::new(pipeline, Transforms::new(given), tables, &self.options.tables)?;
+        let names = comparison.report.topics.iter().map(|it| it.name.to_string());
+        let topics = Vec::from_iter(names.filter(|it| !it.is_empty()).map(Requirement::ReadTopic));
+        guard.need(topics.clone()).await?;
         let writer = Some(&self.config.clients);
         let mut reader = Reader::new(&self.shared.worker, given, writer, OffsetReset::Earliest)?;
         // Otherwise an old change would count as recent, and could hide that a later one is lost.
@@ -107,6 +115,8 @@ impl Verification<'_> {
                 comparison.report.give_up(reason);
             }
         }
+        // The caller may have lost a permission in the meantime.
+        guard.need(topics).await?;
         Ok(comparison.report.finish(self.name, &comparison.digester))
     }
 

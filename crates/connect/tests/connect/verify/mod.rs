@@ -1,7 +1,7 @@
 //! Verification over HTTP, of a source whose database is in memory.
 #![cfg(test)]
 
-mod database;
+pub mod database;
 
 use crate::support::*;
 use database::{Database, PLACEHOLDER, remove, write};

@@ -1,0 +1,301 @@
+//! The cluster's ACLs decide on requests, and limit a connector to the permissions of its author.
+#![cfg(test)]
+
+use crate::support::{PATIENCE, call_with, properties, until, worker_settings};
+use crate::verify::database::{Database, write};
+use headwater_broker::testing::{TestBroker, TestSecurity};
+use headwater_client::AdminClient;
+use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
+use headwater_connect::internal::ROUTES;
+use headwater_connect::{
+    Connector, Error, Finding, Json, Record, RunningWorker, Setting, Settings, Sink, SinkContext,
+    SinkTask, Worker, WorkerConfig, Written, async_trait, json,
+};
+use headwater_http::testing::{basic, check_routes, route_users};
+use headwater_producer::Producer;
+use headwater_registry_client::{Definition, Deleted, RegistryClient, SchemaType};
+use parking_lot::Mutex;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// The super user. Each user's password is its name.
+const ADMIN: &str = "admin";
+const GENERATOR: &str = "connector.class=GeneratorConnector max.interval=100";
+
+/// A sink that keeps the topic and the key of each record. Its validation counts as a record.
+#[derive(Clone, Default)]
+struct Collector(Arc<Mutex<BTreeSet<(String, String)>>>);
+
+#[async_trait]
+impl Connector for Collector {
+    fn classes(&self) -> &'static [&'static str] {
+        &["Collector"]
+    }
+
+    fn settings(&self) -> &'static [Setting] {
+        &[]
+    }
+
+    async fn validate(&self, settings: &Settings) -> Vec<Finding> {
+        self.0.lock().insert(("validated".to_owned(), settings.given()["name"].clone()));
+        Vec::new()
+    }
+}
+
+#[async_trait]
+impl Sink for Collector {
+    async fn start(&self, _: &Settings, _: SinkContext) -> Result<Box<dyn SinkTask>, Error> {
+        Ok(Box::new(self.clone()))
+    }
+}
+
+#[async_trait]
+impl SinkTask for Collector {
+    async fn put(&mut self, records: &[Record]) -> Result<Written, Error> {
+        let entry = |it: &Record| (it.topic.to_string(), it.key.value.as_str().unwrap().to_owned());
+        self.0.lock().extend(records.iter().map(entry));
+        Ok(Written::default())
+    }
+}
+
+impl Collector {
+    fn keys(&self, topic: &str) -> Vec<String> {
+        self.0.lock().iter().filter(|it| it.0 == topic).map(|it| it.1.clone()).collect()
+    }
+}
+
+/// A worker that connects as the super user. Alice may do everything with the connectors whose names begin with `a`.
+struct Site {
+    worker: RunningWorker,
+    admin: AdminClient,
+    login: Vec<(String, String)>,
+    collector: Collector,
+    broker: TestBroker,
+}
+
+fn topic(name: &str) -> Resource<'_> {
+    Resource::literal(ResourceType::Topic, name)
+}
+
+impl Site {
+    async fn start(more: &str) -> Self {
+        let users = route_users().into_iter().chain([ADMIN, "alice", "bob"].map(str::to_owned));
+        let security = users.fold(TestSecurity::new(), |all, user| all.user(&user, &user));
+        let broker = TestBroker::start_with(security.settings().chain([
+            ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
+            ("super.users", "User:broker;User:admin"),
+            ("group.initial.rebalance.delay.ms", "0"),
+        ]));
+        let mut login = security.client_properties(ADMIN);
+        login.push(("bootstrap.servers".to_owned(), broker.bootstrap().to_owned()));
+        let admin = AdminClient::from_properties(login.clone()).unwrap();
+        let own = Resource::prefixed(ResourceType::Group, "connect-a");
+        let acl = Acl::allow("User:alice", Operation::All, own).unwrap();
+        assert!(admin.create_acls(vec![acl]).await.iter().all(Result::is_ok));
+        let lines = format!(
+            "authentication.method=KAFKA authentication.kafka.bootstrap.servers={}
+             authentication.kafka.security.protocol=SASL_PLAINTEXT authentication.kafka.sasl.enabled.mechanisms=PLAIN
+             key.converter=StringConverter consumer.metadata.max.age.ms=1000 {more}",
+            broker.bootstrap()
+        );
+        let mut settings = worker_settings(&broker, &lines);
+        settings.extend(login.clone());
+        let (collector, database) = (Collector::default(), Database::default());
+        database.0.lock().apply(write("a", 1, "text", "1.00"));
+        let worker = Worker::new(WorkerConfig::from_properties(settings).unwrap());
+        let worker = worker.with(collector.clone()).with(database).start().await.unwrap();
+        Self { worker, admin, login, collector, broker }
+    }
+
+    async fn allow(&self, user: &str, operations: &[Operation], resource: Resource<'_>) {
+        let acl = |it: &Operation| Acl::allow(&format!("User:{user}"), *it, resource).unwrap();
+        let created = self.admin.create_acls(operations.iter().map(acl).collect()).await;
+        assert!(created.iter().all(Result::is_ok));
+    }
+
+    /// `config` is sent as JSON.
+    async fn call(&self, user: &str, line: &str, config: &str) -> (u16, Json) {
+        let body = if config.is_empty() { Json::Null } else { json!(properties(config)) };
+        call_with(&self.worker, vec![("authorization", basic(user, user))], line, body).await
+    }
+
+    /// Repeats a request until the worker has the ACLs for it.
+    async fn ok(&self, user: &str, line: &str, config: &str) -> Json {
+        let mut pace = tokio::time::interval(std::time::Duration::from_millis(200));
+        let began = pace.tick().await;
+        loop {
+            match self.call(user, line, config).await {
+                (..300, answer) => return answer,
+                (403, _) if began.elapsed() < PATIENCE => drop(pace.tick().await),
+                other => panic!("{line}: {other:?}"),
+            }
+        }
+    }
+
+    async fn put(&self, user: &str, name: &str, config: &str) {
+        self.ok(user, &format!("PUT /connectors/{name}/config"), config).await;
+    }
+
+    async fn restart(&self, name: &str) {
+        self.ok(ADMIN, &format!("POST /connectors/{name}/tasks/0/restart"), "").await;
+    }
+
+    /// Waits until the connector's task has failed, because Alice lacks this permission.
+    async fn until_denied(&self, name: &str, permission: &str) {
+        let expected = format!("User:alice lacks the permission {permission}");
+        let failure = async || {
+            let status = self.ok(ADMIN, &format!("GET /connectors/{name}/status"), "").await;
+            let task = status["tasks"][0].to_string();
+            if task.contains("FAILED") && task.contains(&expected) { String::new() } else { task }
+        };
+        until(failure, "").await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_route_needs_its_permission() {
+    let site = Site::start("").await;
+    check_routes(&site.worker.url(), &site.admin, ROUTES).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_config_needs_the_permissions_for_all_that_it_names() {
+    let site = Site::start("").await;
+    site.allow("alice", &[Operation::Read], topic("shop")).await;
+    let sink = "connector.class=Collector topics=shop";
+    site.put("alice", "a", sink).await;
+    let redirected =
+        format!("consumer.override.bootstrap.servers={0},{0}", site.broker.bootstrap());
+    for (name, more, permission) in [
+        ("b", "", "ALTER_CONFIGS on the group connect-b"),
+        ("a1", "topics=shop,hr", "READ on the topic hr"),
+        ("a1", "errors.deadletterqueue.topic.name=hr", "WRITE on the topic hr"),
+        ("a1", "consumer.override.group.id=payroll", "READ on the group payroll"),
+        ("a1", "password=${env:PATH}", "ALTER_CONFIGS on the cluster"),
+        ("a1", redirected.as_str(), "ALTER_CONFIGS on the cluster"),
+        ("a1", "connector.class=FileStreamSink file=out", "ALTER_CONFIGS on the cluster"),
+        ("a1", "connector.class=GeneratorConnector topic=shop", "WRITE on the topic shop"),
+    ] {
+        let config = format!("{sink} name={name} {more}");
+        let class = &properties(&config)["connector.class"];
+        let validate = format!("PUT /connector-plugins/{class}/config/validate");
+        let (login, body) =
+            (basic("alice", "alice"), json!({"name": name, "config": properties(&config)}));
+        for (status, answer) in [
+            site.call("alice", &format!("PUT /connectors/{name}/config"), &config).await,
+            site.call("alice", &validate, &config).await,
+            call_with(&site.worker, vec![("authorization", login)], "POST /connectors", body).await,
+        ] {
+            assert!(status == 403 && answer.to_string().contains(permission), "{more}: {answer}");
+        }
+    }
+    assert_eq!(site.collector.keys("validated"), ["a"]);
+
+    // Alice may change the administrator's connector, but she inherits neither its secret nor its group.
+    site.put(ADMIN, "a2", &format!("{sink} password=${{env:PATH}} consumer.override.group.id=g"))
+        .await;
+    assert_eq!(site.call("alice", "PATCH /connectors/a2/config", "host=hers").await.0, 403);
+    assert_eq!(site.call("alice", "GET /connectors/a2/offsets", "").await.0, 403);
+    assert_eq!(site.call("alice", "DELETE /connectors/a2/offsets", "").await.0, 403);
+    for user in [ADMIN, "alice"] {
+        site.put(user, "a2", sink).await;
+        let status = site.ok("alice", "GET /connectors/a2/status", "").await;
+        assert_eq!(status["author"], format!("User:{user}"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_caller_sees_only_what_the_acls_allow() {
+    let site = Site::start("").await;
+    let routed = "transforms=r transforms.r.type=RegexRouter transforms.r.regex=.* transforms.r.replacement=hr";
+    site.put("alice", "a", &format!("{GENERATOR} topic=shop {routed} pasword=hunter2")).await;
+    site.put(ADMIN, "adb", "connector.class=Database").await;
+    site.allow("bob", &[Operation::Describe], Resource::literal(ResourceType::Group, "connect-a"))
+        .await;
+    site.until_denied("a", "WRITE on the topic hr").await;
+
+    site.ok("bob", "GET /connectors/a/status", "").await;
+    assert_eq!(site.ok("bob", "GET /connectors", "").await, json!(["a"]));
+    let expanded = "GET /connectors?expand=info&expand=status";
+    let (of_bob, of_alice) =
+        (site.ok("bob", expanded, "").await, site.ok("alice", expanded, "").await);
+    assert_eq!(of_bob["a"]["status"]["tasks"][0]["state"], "FAILED");
+    for text in ["hunter2", "pasword", "topic hr", "adb"] {
+        assert!(of_alice.to_string().contains(text), "{text}: {of_alice}");
+        assert!(!of_bob.to_string().contains(text), "{text}: {of_bob}");
+    }
+    let metrics = site.ok("bob", "GET /metrics", "").await;
+    for line in [
+        r#"headwater_connect_connector_tasks{connector="a",state="failed"} 1"#,
+        r#"headwater_connect_connector_state{connector="a",state="running"} 1"#,
+    ] {
+        assert!(metrics.as_str().unwrap().contains(line), "{metrics}");
+    }
+
+    let topics = async |user| site.ok(user, "GET /connectors/adb/topics", "").await;
+    until(async || topics(ADMIN).await, json!({"adb": {"topics": ["adb.a"]}})).await;
+    assert_eq!(topics("alice").await, json!({"adb": {"topics": []}}));
+    let verified = site.ok("alice", "POST /connectors/adb/verify", "").await.to_string();
+    assert!(
+        verified.contains("READ on the topic adb.a") && !verified.contains("report"),
+        "{verified}"
+    );
+
+    site.allow("alice", &[Operation::Write], topic("hr")).await;
+    site.restart("a").await;
+    site.until_denied("a", "CREATE on the topic hr").await;
+    assert!(site.admin.describe_topics(["hr".to_owned()]).await["hr"].is_err());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_acl_fails_the_tasks_and_loses_nothing() {
+    let site = Site::start("").await;
+    let all = [Operation::Read, Operation::Write, Operation::Create];
+    site.allow("alice", &all, topic("shop")).await;
+    site.put("alice", "a-in", &format!("{GENERATOR} topic=shop")).await;
+    site.put("alice", "a-out", "connector.class=Collector topics.regex=.*").await;
+    let count = || site.collector.keys("shop").len();
+    until(async || count() > 0, true).await;
+
+    let filter = AclFilter::applying_to(ResourceType::Topic, "shop");
+    assert!(site.admin.delete_acls(vec![filter]).await.iter().all(Result::is_ok));
+    site.until_denied("a-in", "WRITE on the topic shop").await;
+    site.until_denied("a-out", "READ on the topic shop").await;
+    let before = count();
+
+    site.allow("alice", &all, topic("shop")).await;
+    site.restart("a-in").await;
+    site.restart("a-out").await;
+    until(async || count() > before + 30, true).await;
+    let numbers = site.collector.keys("shop").into_iter().map(|it| it.parse().unwrap());
+    let numbers: BTreeSet<usize> = numbers.collect();
+    assert_eq!(numbers, (0..numbers.len()).collect());
+    let topics: BTreeSet<_> = site.collector.0.lock().iter().map(|it| it.0.clone()).collect();
+    assert_eq!(Vec::from_iter(topics), ["shop", "validated"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_converter_uses_only_the_subjects_of_its_author() {
+    let registry = headwater_registry::testing::start().await.unwrap();
+    let site = Site::start(&format!("schema.registry.url={}", registry.url())).await;
+    site.allow("alice", &[Operation::All], Resource::prefixed(ResourceType::Topic, "shop")).await;
+    let client = RegistryClient::new(&registry.url()).unwrap();
+    let schema = Definition::new(SchemaType::Avro, r#""long""#);
+    let id = client.register("hr-value", &schema).await.unwrap();
+    let producer = Producer::from_properties(site.login.clone()).unwrap();
+    let value = [&[0][..], &id.to_be_bytes(), &[2]].concat();
+    let record = headwater_producer::Record::to("shop").key("k").value(&value);
+    producer.send(record).await.unwrap().await.unwrap();
+
+    let avro = "value.converter=AvroConverter errors.tolerance=all";
+    let by_name = "value.converter.value.subject.name.strategy=RecordNameStrategy";
+    site.put("alice", "a-in", &format!("{GENERATOR} topic=shop2 {avro} {by_name}")).await;
+    site.put("alice", "a-out", &format!("connector.class=Collector topics=shop {avro}")).await;
+    site.until_denied("a-in", "WRITE on the topic sample.Order").await;
+    site.until_denied("a-out", "DESCRIBE on each subject").await;
+    assert_eq!(client.subjects("", Deleted::Included).await.unwrap(), ["hr-value"]);
+
+    client.register("shop-value", &schema).await.unwrap();
+    site.restart("a-out").await;
+    until(async || site.collector.keys("shop"), ["k"]).await;
+}
