@@ -1,9 +1,11 @@
 //! The table of the calls that pages make. It gives both the routes and the TypeScript types.
 //!
 //! Each call is `POST /api/NAME` with a JSON body, so the HTTP server keeps pages of other sites away from all of them.
-//! No handler runs without a [`Session`], and no change runs in a console that is read-only.
+//! No handler runs without a [`Session`] and the permission that `routes` names. No change runs in a console that is
+//! read-only.
 
 use crate::failure::{Failure, Outcome, json};
+use crate::request::{Caller, Request};
 use crate::server::Shared;
 use crate::session::Session;
 use crate::typescript::Types;
@@ -69,7 +71,24 @@ enum Line<T> {
 }
 
 type Handler =
-    Arc<dyn Fn(Arc<Session>, Bytes) -> BoxFuture<'static, Outcome<Response>> + Send + Sync>;
+    Arc<dyn Fn(Arc<Request>, Bytes) -> BoxFuture<'static, Outcome<Response>> + Send + Sync>;
+
+/// The first argument of a handler. Few need more than the session.
+pub(crate) trait Context: 'static {
+    fn of(request: &Arc<Request>) -> Self;
+}
+
+impl Context for Arc<Session> {
+    fn of(request: &Arc<Request>) -> Self {
+        Arc::clone(request.session())
+    }
+}
+
+impl Context for Arc<Request> {
+    fn of(request: &Arc<Request>) -> Self {
+        Arc::clone(request)
+    }
+}
 
 impl Calls {
     /// Adds a call that changes nothing.
@@ -80,34 +99,36 @@ impl Calls {
         F: Future<Output = Outcome<O>> + Send + 'static,
     {
         self.declare::<I, O>("Reads", name);
-        self.add(name, false, adapt(handler, |output| json(&output)));
+        self.add(name, false, adapt(handler, |_, output| json(&output)));
     }
 
-    /// Adds a call that changes something. The log gets its name and its user, but never its input.
-    pub fn change<I, O, F>(&mut self, name: &'static str, handler: fn(Arc<Session>, I) -> F)
+    /// Adds a call that changes something.
+    pub fn change<C: Context, I, O, F>(&mut self, name: &'static str, handler: fn(C, I) -> F)
     where
         I: DeserializeOwned + TS + 'static,
         O: Serialize + TS + 'static,
         F: Future<Output = Outcome<O>> + Send + 'static,
     {
         self.declare::<I, O>("Changes", name);
-        self.add(name, true, adapt(handler, |output| json(&output)));
+        self.add(name, true, adapt(handler, |_, output| json(&output)));
     }
 
-    /// Adds a call whose answer comes in pieces. If it may change something, it calls [`Session::may_change`].
-    pub fn stream<I, O, F>(&mut self, name: &'static str, handler: fn(Arc<Session>, I) -> F)
+    /// Adds a call whose answer comes in pieces. It makes each change through [`Request::change_of`].
+    pub fn stream<C: Context, I, O, F>(&mut self, name: &'static str, handler: fn(C, I) -> F)
     where
         I: DeserializeOwned + TS + 'static,
         O: Serialize + TS + Send + 'static,
         F: Future<Output = Outcome<Items<O>>> + Send + 'static,
     {
         self.declare::<I, O>("Streams", name);
-        self.add(name, false, adapt(handler, lines));
+        self.add(name, false, adapt(handler, |request, items| lines(request.watch(items))));
     }
 
-    /// Adds a route of another shape, such as a download. Its handler takes a [`Session`] from [`Caller`].
-    pub fn route(&mut self, name: &str, route: MethodRouter<Arc<Shared>>) {
-        self.router = std::mem::take(&mut self.router).route(&format!("/api/{name}"), route);
+    /// Adds a route of another shape, such as a download. Its handler does its work through a [`Request`].
+    pub fn route(&mut self, name: &str, handler: MethodRouter<Arc<Shared>>) {
+        if let Some((route, _)) = crate::routes::find(name) {
+            self.router = std::mem::take(&mut self.router).route(route.path, handler);
+        }
     }
 
     /// Gives the pages the types of a call.
@@ -118,46 +139,33 @@ impl Calls {
     }
 
     fn add(&mut self, name: &'static str, is_change: bool, handler: Handler) {
-        let answer = move |Caller(session): Caller, body: Bytes| async move {
-            if is_change {
-                session.may_change(name)?;
-            }
-            let ended = session.ended();
-            let response = handler(Arc::clone(&session), body).await;
-            if is_change {
-                session.history.invalidate();
-            }
-            let response = response?;
-            // A live view must not outlast the login.
-            Ok::<_, Failure>(match response.extensions().get::<IsStreamed>() {
-                Some(_) => {
-                    response.map(|it| Body::from_stream(it.into_data_stream().take_until(ended)))
-                }
-                None => response,
-            })
+        let answer = move |caller: Caller, body: Bytes| async move {
+            let request = Request::new(caller, name, &body)?;
+            let work = async { handler(Arc::clone(&request), body).await };
+            if is_change { request.change(work).await } else { request.read(work).await }
         };
         self.route(name, post(answer));
     }
 }
-
-pub(crate) use crate::logins::Caller;
-
-#[derive(Clone)]
-struct IsStreamed;
 
 pub(crate) fn parse<I: DeserializeOwned>(body: &[u8]) -> Outcome<I> {
     serde_json::from_slice(body)
         .map_err(|error| Failure::bad(format!("The input is wrong: {error}")))
 }
 
-fn adapt<I, O, F>(handler: fn(Arc<Session>, I) -> F, answer: fn(O) -> Response) -> Handler
+fn adapt<C: Context, I, O, F>(
+    handler: fn(C, I) -> F,
+    answer: fn(Arc<Request>, O) -> Response,
+) -> Handler
 where
     I: DeserializeOwned + 'static,
     O: 'static,
     F: Future<Output = Outcome<O>> + Send + 'static,
 {
-    Arc::new(move |session, body| match parse(&body) {
-        Ok(input) => handler(session, input).map(move |outcome| outcome.map(answer)).boxed(),
+    Arc::new(move |request, body| match parse(&body) {
+        Ok(input) => handler(C::of(&request), input)
+            .map(move |outcome| outcome.map(|output| answer(request, output)))
+            .boxed(),
         Err(failure) => std::future::ready(Err(failure)).boxed(),
     })
 }
@@ -176,5 +184,5 @@ fn lines<O: Serialize + Send + 'static>(items: Items<O>) -> Response {
         // Without this, nginx would hold the lines back.
         (header::HeaderName::from_static("x-accel-buffering"), "no"),
     ];
-    (headers, axum::Extension(IsStreamed), Body::from_stream(lines)).into_response()
+    (headers, Body::from_stream(lines)).into_response()
 }

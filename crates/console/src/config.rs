@@ -1,9 +1,10 @@
 //! The console's settings.
 
 use crate::services::{Kind, Link};
-use headwater_client::{ClientConfig, Security};
+use crate::session::Clients;
+use headwater_client::{AdminClient, ClientConfig, Security};
 use headwater_http::HttpSettings;
-use headwater_registry_client::RegistryClient;
+use headwater_operations::internal::{ServiceTopics, TopicKind};
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::time::Duration;
@@ -11,6 +12,7 @@ use std::time::Duration;
 const DEFAULT_PORT: u16 = 9021;
 const BOOTSTRAP: &str = "bootstrap.servers";
 const READ_ONLY: &str = "read.only";
+const SERVICE_TOPICS: &str = "service.topics";
 const METHOD: &str = "authentication.method";
 const IDLE: &str = "idle.timeout.ms";
 /// The HTTP server has the same default.
@@ -35,10 +37,23 @@ pub struct ConsoleConfig {
     pub(crate) client: BTreeMap<String, String>,
     /// People log in with their Kafka credentials.
     pub(crate) has_login: bool,
+    /// The SASL mechanisms that such a login tries.
+    pub(crate) mechanisms: Vec<String>,
     pub(crate) is_read_only: bool,
+    pub(crate) service_topics: ServiceTopics,
+    /// The value of `service.topics`.
+    named_topics: Vec<String>,
     pub(crate) registry: Option<Link>,
     pub(crate) connect: Option<Link>,
     pub(crate) sql: Option<Link>,
+}
+
+/// One attempt of a user to log in at the brokers.
+#[derive(Clone, Copy)]
+pub(crate) struct Login<'a> {
+    pub mechanism: &'a str,
+    pub user: &'a str,
+    pub password: &'a str,
 }
 
 impl ConsoleConfig {
@@ -56,6 +71,8 @@ impl ConsoleConfig {
         let protocol = client.get("security.protocol").map(|it| it.trim().to_ascii_uppercase());
         let has_login = protocol.is_some_and(|it| it.starts_with("SASL"))
             && !OWN_LOGIN.iter().any(|name| client.contains_key(*name));
+        let mechanisms = if has_login { take_mechanisms(&mut client)? } else { Vec::new() };
+        let named_topics = list(&given.remove(SERVICE_TOPICS).unwrap_or_default()).collect();
         let is_read_only = match given.remove(READ_ONLY).map(|it| it.trim().to_ascii_lowercase()) {
             None => false,
             Some(text) => text.parse().map_err(|_| plain("read.only must be true or false"))?,
@@ -74,19 +91,52 @@ impl ConsoleConfig {
         let idle = given.get(IDLE).and_then(|ms| ms.trim().parse().ok());
         let idle = idle.map_or(DEFAULT_IDLE, Duration::from_millis);
         let http = http(given, has_login)?;
-        let config = Self { http, idle, client, has_login, is_read_only, registry, connect, sql };
-        config.clients(has_login.then_some(("check", "check")))?;
-        config.registry_client(None)?;
-        Ok(config)
+        let config = Self {
+            http,
+            idle,
+            client,
+            has_login,
+            mechanisms,
+            is_read_only,
+            service_topics: ServiceTopics::default(),
+            named_topics,
+            registry,
+            connect,
+            sql,
+        };
+        for mechanism in &config.mechanisms {
+            config.kafka(Some(Login { mechanism, user: "check", password: "check" }))?;
+        }
+        if !has_login {
+            config.kafka(None)?;
+        }
+        config.registry.as_ref().map(Link::registry_client).transpose()?;
+        Ok(config.with_service_topics(ServiceTopics::default()))
     }
 
-    /// The settings of one user's connections to brokers.
-    pub(crate) fn clients(
-        &self,
-        login: Option<(&str, &str)>,
-    ) -> Result<(Security, ClientConfig), ConfigError> {
-        let login =
-            login.map(|(user, password)| [("sasl.username", user), ("sasl.password", password)]);
+    /// Tells the console the topics of embedded services.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_service_topics(self, mut service_topics: ServiceTopics) -> Self {
+        // The setting names no kinds, and this kind has the most guards.
+        self.named_topics.iter().for_each(|it| service_topics.add(it, TopicKind::ConnectConfigs));
+        Self { service_topics, ..self }
+    }
+
+    /// The clients of one user, or else those of the console itself.
+    pub(crate) fn clients(&self, login: Option<Login<'_>>) -> Result<Clients, ConfigError> {
+        let (security, client) = self.kafka(login)?;
+        let links = [&self.registry, &self.connect, &self.sql];
+        let links = links.map(|link| link.as_ref().map(|link| link.for_user(login)));
+        let [registry, ..] = &links;
+        let registry = registry.as_ref().map(Link::registry_client).transpose()?;
+        Ok(Clients { admin: AdminClient::with_security(client, security), registry, links })
+    }
+
+    fn kafka(&self, login: Option<Login<'_>>) -> Result<(Security, ClientConfig), ConfigError> {
+        let login = login.map(|Login { mechanism, user, password }| {
+            [("sasl.mechanism", mechanism), ("sasl.username", user), ("sasl.password", password)]
+        });
         let settings = self.client.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         Security::with_config(
             settings.chain(login.into_iter().flatten()),
@@ -94,18 +144,26 @@ impl ConsoleConfig {
         )
         .map_err(|error| plain(format!("client.*: {error}")))
     }
+}
 
-    pub(crate) fn registry_client(
-        &self,
-        login: Option<(&str, &str)>,
-    ) -> Result<Option<RegistryClient>, ConfigError> {
-        self.registry.as_ref().map(|link| link.registry_client(login)).transpose()
+/// A broker's whole list of mechanisms fits, because this skips those without a password.
+fn take_mechanisms(client: &mut BTreeMap<String, String>) -> Result<Vec<String>, ConfigError> {
+    let given = client.remove("sasl.mechanism").or(client.remove("sasl.mechanisms"));
+    let mut mechanisms: Vec<_> = list(&given.unwrap_or_default().to_ascii_uppercase()).collect();
+    mechanisms.retain(|it| !["OAUTHBEARER", "GSSAPI"].contains(&it.as_str()));
+    if mechanisms.is_empty() {
+        return Err(plain("client.sasl.mechanism must name PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512"));
     }
+    Ok(mechanisms)
+}
+
+fn list(text: &str) -> impl Iterator<Item = String> {
+    text.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned)
 }
 
 fn http(mut given: BTreeMap<String, String>, has_login: bool) -> Result<HttpSettings, ConfigError> {
     let method = given.get(METHOD).map(|it| it.trim().to_ascii_uppercase());
-    if method.as_deref() == Some("OPEN") {
+    if method.as_deref() == Some("OPEN") && !has_login {
         return Err(plain(
             "authentication.method=OPEN: without a login the console serves loopback only",
         ));

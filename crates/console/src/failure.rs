@@ -3,6 +3,7 @@
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use headwater_client::{AdminError, CallError, ErrorCode};
+use headwater_http::internal::Denial;
 use serde::Serialize;
 use std::fmt::Display;
 use ts_rs::TS;
@@ -42,6 +43,10 @@ impl Failure {
         Failure::new(StatusCode::SERVICE_UNAVAILABLE, message)
     }
 
+    pub fn login_ended() -> Failure {
+        Failure::unavailable("The login has ended")
+    }
+
     #[must_use]
     pub fn remedy(self, remedy: impl Display) -> Failure {
         Failure { remedy: Some(remedy.to_string()), ..self }
@@ -66,6 +71,12 @@ impl From<AdminError> for Failure {
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
         Failure { remedy: error.remedy().map(str::to_owned), ..Failure::new(status, error) }
+    }
+}
+
+impl From<Denial> for Failure {
+    fn from(denial: Denial) -> Failure {
+        Failure::new(denial.status(), denial)
     }
 }
 

@@ -23,18 +23,22 @@
 //!
 //! - One table of calls gives the routes and the pages' types.
 //! - No call runs without a session, and no change runs with `--read-only`.
-//! - A session reaches the brokers only with its user's credentials.
+//! - The user's ACLs decide each call. With the login form, a session reaches the brokers with its user's credentials.
+//!   Without it, the console checks the permissions in `routes`, and handlers filter their lists.
 //! - Only the settings name a service. The console uses only the public APIs of brokers and services.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
 mod api;
+mod callers;
 mod calls;
 mod config;
 mod failure;
 mod history;
 mod logins;
 mod pages;
+mod request;
+mod routes;
 mod server;
 mod services;
 mod session;
@@ -44,3 +48,9 @@ pub use config::{ConfigError, ConsoleConfig};
 pub use server::Console;
 #[doc(hidden)]
 pub use typescript::typescript;
+
+/// For the tools of Headwater. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::routes::ROUTES;
+}

@@ -1,34 +1,41 @@
 //! The login with Kafka credentials. A broker checks the password, and the browser gets a random token as a cookie.
 //!
-//! The password stays in memory while the login lasts, because each new connection to a broker needs it.
+//! The password stays in memory while the login lasts, because each new connection to a broker needs it. So a login
+//! holds in one process only.
 
 use crate::calls::{Calls, Nothing, parse};
+use crate::config::Login;
 use crate::failure::{Failure, Outcome, json};
 use crate::server::Shared;
-use crate::session::Session;
+use crate::session::{SERVICE, Session};
+use axum::Extension;
 use axum::body::Bytes;
-use axum::extract::{FromRequestParts, State};
-use axum::http::request::Parts;
-use axum::http::{HeaderMap, StatusCode, header};
+use axum::extract::State;
+use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use headwater_client::core::admin::DescribeCluster;
-use headwater_client::{AdminError, CallError, ConnectionError};
+use headwater_client::{AdminClient, AdminError, CallError, ConnectionError};
+use headwater_http::Principal;
+use headwater_http::internal::{PeerAddress, Permissions, failed_login};
 use parking_lot::Mutex;
 use serde::Deserialize;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 use ts_rs::TS;
 
-const LOGINS_MAX: usize = 256;
+pub(crate) const LOGINS_MAX: usize = 256;
 /// A further login ends the user's oldest one, so one user cannot take all places.
 const LOGINS_OF_USER_MAX: usize = 8;
 const CHECKS_AT_ONCE_MAX: usize = 16;
 const CHECK_TIME_MAX: Duration = Duration::from_secs(15);
+/// The console repeats each login this often, because open connections outlast a deleted user or a changed password.
+const CHECK_EVERY: Duration = Duration::from_secs(5);
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(8 * 60 * 60);
 const CREDENTIALS_BYTES_MAX: usize = 8 << 10;
 
@@ -41,10 +48,9 @@ type ByToken = std::collections::HashMap<String, (Instant, Arc<Session>)>;
 pub(crate) struct Logins {
     by_token: Mutex<ByToken>,
     checks: Semaphore,
+    /// The cookie's name has the port, because a browser shares cookies between the ports of a host.
+    cookie: String,
 }
-
-/// The session of a request.
-pub(crate) struct Caller(pub Arc<Session>);
 
 #[derive(Deserialize, TS)]
 struct Credentials {
@@ -60,31 +66,40 @@ pub(crate) fn add(calls: &mut Calls) {
 }
 
 impl Logins {
-    pub fn new() -> Logins {
-        Logins { by_token: Mutex::default(), checks: Semaphore::new(CHECKS_AT_ONCE_MAX) }
+    pub fn new(port: u16) -> Logins {
+        let (checks, cookie) = (Semaphore::new(CHECKS_AT_ONCE_MAX), format!("headwater-{port}"));
+        Logins { by_token: Mutex::default(), checks, cookie }
     }
 
-    /// Ends the logins for which `ends` holds. It gets a login's token and the time of its start.
-    fn end(&self, ends: impl Fn(&str, Instant) -> bool) {
-        self.by_token
-            .lock()
-            .retain(|token, (began, session)| ends(token, *began).then(|| session.end()).is_none());
+    /// The session of a request's cookie.
+    pub fn session(&self, headers: &HeaderMap) -> Option<Arc<Session>> {
+        let by_token = self.by_token.lock();
+        self.tokens(headers).find_map(|token| Some(Arc::clone(&by_token.get(token)?.1)))
+    }
+
+    fn tokens<'a>(&'a self, headers: &'a HeaderMap) -> impl Iterator<Item = &'a str> {
+        let lines = headers.get_all(header::COOKIE).iter().filter_map(|line| line.to_str().ok());
+        let cookies = lines.flat_map(|it| it.split(';')).filter_map(|it| it.trim().split_once('='));
+        cookies.filter(|(name, _)| *name == self.cookie).map(|(_, token)| token)
+    }
+
+    fn end(&self, token: &str, outcome: &str) {
+        let Some((_, session)) = self.by_token.lock().remove(token) else { return };
+        session.end();
+        let log = Permissions::unrestricted(SERVICE, session.principal.clone());
+        log.audit("log out", SERVICE, outcome);
     }
 
     pub fn end_all(&self) {
-        self.end(|_, _| true);
+        std::mem::take(&mut *self.by_token.lock()).into_values().for_each(|it| it.1.end());
     }
 
-    pub fn end_expired(&self) {
-        self.end(|_, began| began.elapsed() > LOGIN_TIME_MAX);
-    }
-
-    fn admit(&self, session: Session) -> Outcome<String> {
+    fn admit(&self, session: &Arc<Session>) -> Outcome<String> {
         let mut random = [0; 32];
         getrandom::fill(&mut random).map_err(Failure::unavailable)?;
         let token = URL_SAFE_NO_PAD.encode(random);
         let mut by_token = self.by_token.lock();
-        let own = || by_token.iter().filter(|(_, login)| login.1.user == session.user);
+        let own = || by_token.iter().filter(|(_, login)| login.1.principal == session.principal);
         let oldest =
             own().min_by_key(|(_, login)| login.0).filter(|_| own().count() >= LOGINS_OF_USER_MAX);
         if let Some((_, oldest)) = oldest.map(|it| it.0.clone()).and_then(|it| by_token.remove(&it))
@@ -96,33 +111,19 @@ impl Logins {
                 "The console has {LOGINS_MAX} logins already"
             )));
         }
-        by_token.insert(token.clone(), (Instant::now(), Arc::new(session)));
+        by_token.insert(token.clone(), (Instant::now(), Arc::clone(session)));
         Ok(token)
     }
-}
 
-impl FromRequestParts<Arc<Shared>> for Caller {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Outcome<Caller> {
-        let of_token = || {
-            let by_token = shared.logins.by_token.lock();
-            tokens(shared, &parts.headers)
-                .find_map(|token| Some(Arc::clone(&by_token.get(token)?.1)))
-        };
-        let session = shared.everybody.clone().or_else(of_token);
-        session.map(Caller).ok_or_else(|| Failure::new(StatusCode::UNAUTHORIZED, "Log in first"))
+    fn with_cookie(&self, token: &str, more: &str) -> Response {
+        let cookie = format!("{}={token}; Path=/api; HttpOnly; SameSite=Strict{more}", self.cookie);
+        ([(header::SET_COOKIE, cookie)], json(&())).into_response()
     }
-}
-
-fn tokens<'a>(shared: &'a Shared, headers: &'a HeaderMap) -> impl Iterator<Item = &'a str> {
-    let lines = headers.get_all(header::COOKIE).iter().filter_map(|line| line.to_str().ok());
-    let cookies = lines.flat_map(|line| line.split(';')).filter_map(|it| it.trim().split_once('='));
-    cookies.filter(|(name, _)| *name == shared.cookie).map(|(_, token)| token)
 }
 
 async fn log_in(
     State(shared): State<Arc<Shared>>,
+    Extension(PeerAddress(address)): Extension<PeerAddress>,
     headers: HeaderMap,
     body: Bytes,
 ) -> Outcome<Response> {
@@ -132,43 +133,74 @@ async fn log_in(
     if body.len() > CREDENTIALS_BYTES_MAX {
         return Err(Failure::bad("The name or the password is too long"));
     }
-    let Credentials { user, password } = parse(&body)?;
-    // The client trims its settings, so all these spellings are one user.
-    let (user, password) = (user.trim(), password.trim());
-    let busy = |_| Failure::unavailable("Too many people log in at once").remedy("Try again.");
-    let _place = shared.logins.checks.try_acquire().map_err(busy)?;
-    let wrong = || {
-        Failure::forbidden("The name or the password is wrong")
-            .remedy("Use the credentials of your Kafka clients.")
-    };
-    let session = Session::new(&shared.config, Some((user, password))).map_err(|_| wrong())?;
-    let check = session.admin.describe_cluster(DescribeCluster::default());
-    let silent =
-        |_| Failure::unavailable("No broker answers").remedy("Check that the cluster runs.");
-    match tokio::time::timeout(CHECK_TIME_MAX, check).await.map_err(silent)? {
-        Ok(_) => {}
-        Err(AdminError::Call(CallError::Connection {
-            cause: cause @ ConnectionError::Login { .. },
-            ..
-        })) => {
-            tracing::info!(%cause, "a broker refused a login at the console");
-            return Err(wrong());
-        }
-        Err(error) => return Err(error.into()),
-    }
-    let token = shared.logins.admit(session)?;
+    let session = Arc::new(open(&shared, &parse(&body)?, address).await?);
+    let token = shared.logins.admit(&session)?;
+    let log = Permissions::unrestricted(SERVICE, session.principal.clone()).at(address);
+    log.audit("log in", SERVICE, "succeeded");
     // The origin also tells of a proxy in front that ends TLS.
     let is_https =
         headers.get(header::ORIGIN).is_some_and(|it| it.as_bytes().starts_with(b"https:"));
-    Ok(with_cookie(&shared, &token, if is_https { "; Secure" } else { "" }))
+    let response = shared.logins.with_cookie(&token, if is_https { "; Secure" } else { "" });
+    tokio::spawn(async move {
+        let outcome = tokio::select! {
+            () = session.ended() => return,
+            () = tokio::time::sleep(LOGIN_TIME_MAX) => "the login has expired",
+            () = rejected(&session.admin) => "the brokers no longer accept the password",
+        };
+        shared.logins.end(&token, outcome);
+    });
+    Ok(response)
+}
+
+/// Tries the mechanisms in their order.
+async fn open(shared: &Shared, credentials: &Credentials, address: IpAddr) -> Outcome<Session> {
+    // The client trims its settings, so all these spellings are one user.
+    let (user, password) = (credentials.user.trim(), credentials.password.trim());
+    let busy = |_| Failure::unavailable("Too many people log in at once").remedy("Try again.");
+    let _place = shared.logins.checks.try_acquire().map_err(busy)?;
+    let mut reasons = Vec::new();
+    for mechanism in &shared.config.mechanisms {
+        let Ok(clients) = shared.config.clients(Some(Login { mechanism, user, password })) else {
+            reasons.push("the credentials are malformed".to_owned());
+            break;
+        };
+        match rejection(&clients.admin).await? {
+            None => return Ok(Session::new(&shared.config, Principal::user(user), clients, None)),
+            Some(reason) => reasons.push(reason),
+        }
+    }
+    failed_login(SERVICE, address, &reasons.join("; "));
+    Err(Failure::forbidden("The name or the password is wrong")
+        .remedy("Use the credentials of your Kafka clients."))
+}
+
+/// Ends when a broker rejects the login. A cluster that is down rejects nothing, so its console stays usable.
+async fn rejected(admin: &AdminClient) {
+    loop {
+        tokio::time::sleep(CHECK_EVERY).await;
+        if let Ok(Some(_)) = rejection(admin).await {
+            return;
+        }
+    }
+}
+
+/// Logs in on a new connection, and gives the reason if the broker rejects that.
+async fn rejection(admin: &AdminClient) -> Outcome<Option<String>> {
+    let admin = AdminClient::on(admin.client().with_own_connections());
+    let check = admin.describe_cluster(DescribeCluster::default());
+    let silent =
+        |_| Failure::unavailable("No broker answers").remedy("Check that the cluster runs.");
+    match tokio::time::timeout(CHECK_TIME_MAX, check).await.map_err(silent)? {
+        Ok(_) => Ok(None),
+        Err(AdminError::Call(CallError::Connection {
+            cause: ConnectionError::Login { reason, .. },
+            ..
+        })) => Ok(Some(reason)),
+        Err(error) => Err(error.into()),
+    }
 }
 
 async fn log_out(State(shared): State<Arc<Shared>>, headers: HeaderMap) -> Response {
-    shared.logins.end(|token, _| tokens(&shared, &headers).any(|it| it == token));
-    with_cookie(&shared, "", "; Max-Age=0")
-}
-
-fn with_cookie(shared: &Shared, token: &str, more: &str) -> Response {
-    let cookie = format!("{}={token}; Path=/api; HttpOnly; SameSite=Strict{more}", shared.cookie);
-    ([(header::SET_COOKIE, cookie)], json(&())).into_response()
+    shared.logins.tokens(&headers).for_each(|token| shared.logins.end(token, "succeeded"));
+    shared.logins.with_cookie("", "; Max-Age=0")
 }

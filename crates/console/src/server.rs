@@ -1,18 +1,16 @@
 //! The start and the stop of a console.
 
+use crate::callers::Callers;
 use crate::config::{ConfigError, ConsoleConfig, plain};
 use crate::failure::Failure;
 use crate::logins::Logins;
-use crate::session::Session;
+use crate::session::SERVICE;
 use axum::response::IntoResponse;
 use headwater_http::{Server, Service};
 use std::fmt;
 use std::sync::Arc;
-use std::time::Duration;
 
-const EXPIRY_CHECK_EVERY: Duration = Duration::from_secs(60);
-
-/// A console that has its ports. It needs no broker to start, so that it can show a cluster that is down.
+/// A console that has its ports. It needs no broker and no service to start, so that it can show a cluster that is down.
 pub struct Console {
     server: Server,
     url: String,
@@ -21,11 +19,9 @@ pub struct Console {
 
 pub(crate) struct Shared {
     pub config: Arc<ConsoleConfig>,
-    /// The one session of a console without a login.
-    pub everybody: Option<Arc<Session>>,
+    /// `None` if people log in with the form.
+    pub callers: Option<Callers>,
     pub logins: Logins,
-    /// The cookie's name has the port, because a browser shares cookies between the ports of a host.
-    pub cookie: String,
 }
 
 impl Console {
@@ -35,13 +31,11 @@ impl Console {
     /// A port is in use, or a file of the settings has become unusable.
     pub async fn bind(config: ConsoleConfig) -> Result<Console, ConfigError> {
         let config = Arc::new(config);
-        let everybody = (!config.has_login).then(|| Session::new(&config, None).map(Arc::new));
-        let everybody = everybody.transpose()?;
+        let callers = (!config.has_login).then(|| Callers::new(&config)).transpose()?;
         let server = Server::bind(config.http.clone()).await.map_err(plain)?;
         let first =
             server.urls().first().ok_or_else(|| plain("the console has no listener"))?.reachable();
-        let cookie = format!("headwater-{}", first.port);
-        let shared = Arc::new(Shared { config, everybody, logins: Logins::new(), cookie });
+        let shared = Arc::new(Shared { config, callers, logins: Logins::new(first.port) });
         Ok(Console { url: first.to_string(), server, shared })
     }
 
@@ -55,16 +49,19 @@ impl Console {
         let Console { server, shared, .. } = self;
         let router = crate::api::calls(None).router.fallback(crate::pages::serve);
         // Each live view holds a request open, and a browser opens only six connections of HTTP/1.1.
-        let service = Service::new("console", router.with_state(Arc::clone(&shared)))
+        let service = Service::new(SERVICE, router.with_state(Arc::clone(&shared)))
             .with_http2()
             .errors(|status, message| Failure::new(status, message).into_response());
         let until_stop = async {
-            let mut stop = std::pin::pin!(stop);
-            while tokio::time::timeout(EXPIRY_CHECK_EVERY, &mut stop).await.is_err() {
-                shared.logins.end_expired();
-            }
+            let prepare = async {
+                if let Some(callers) = &shared.callers {
+                    callers.authorizer.clone().prepare().await;
+                }
+                std::future::pending().await
+            };
+            tokio::select! { () = stop => {}, () = prepare => {} }
             shared.logins.end_all();
-            shared.everybody.iter().for_each(|session| session.end());
+            shared.callers.iter().for_each(Callers::end_all);
         };
         server.serve(service, until_stop).await;
     }

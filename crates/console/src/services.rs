@@ -1,21 +1,29 @@
 //! The way to the registry, to Connect and to SQL. Only the settings name a service; no page can.
 
-use crate::config::{ConfigError, plain, take};
+use crate::config::{ConfigError, Login, plain, take};
 use crate::failure::{Failure, Outcome};
 use axum::http::StatusCode;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_client::Security;
-use headwater_client::http::{Call, Streamed};
+use headwater_client::http::{Call, Response, Streamed};
+use headwater_http::Principal;
+use headwater_http::internal::{ON_BEHALF_OF, WHOAMI, on_behalf_of};
 use headwater_registry_client::RegistryClient;
+use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tokio::time::Instant;
 
 const ANSWER_BYTES_MAX: usize = 32 << 20;
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
+/// A service's answer to `/whoami` counts for this long.
+const VERDICT_AGE_MAX: Duration = Duration::from_secs(5);
+/// The same if it rejects the question. That seldom changes, and the service may log each rejection.
+const REJECTION_AGE_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) enum Kind {
@@ -50,8 +58,55 @@ pub(crate) struct Link {
     url: String,
     /// `NAME:PASSWORD`. Without a login of its own, the console passes on that of its user.
     login: Option<String>,
+    /// The user for whom the console sends its requests.
+    user: Option<Principal>,
     ssl: BTreeMap<String, String>,
     tls: Option<Security>,
+}
+
+/// One user's way to a service.
+///
+/// The settings cannot tell whether a service applies the user's ACLs. It may be Confluent's, have no login, or have its
+/// checks turned off. So the console asks it as whom it sees the console's requests.
+pub(crate) struct UserLink {
+    plain: Link,
+    on_behalf: Link,
+    /// Whether the service applies the ACLs, and the time until which that counts.
+    verdict: Mutex<Option<(Instant, bool)>>,
+}
+
+impl UserLink {
+    pub fn new(plain: Link, user: &Principal) -> UserLink {
+        let on_behalf = Link { user: Some(user.clone()), ..plain.clone() };
+        UserLink { plain, on_behalf, verdict: Mutex::new(None) }
+    }
+
+    /// A link that does not name the user.
+    pub fn plain(&self) -> &Link {
+        &self.plain
+    }
+
+    /// A link that names the user, if the service decides on its requests by that user's ACLs.
+    pub async fn enforcing(&self) -> Outcome<Option<&Link>> {
+        let (link, last) = (&self.on_behalf, *self.verdict.lock());
+        if let Some((_, enforces)) = last.filter(|(until, _)| Instant::now() < *until) {
+            return Ok(enforces.then_some(link));
+        }
+        let answer = match link.probe(WHOAMI.path).await {
+            // An outage must not stop the decoding with cached schemas where nobody checks them.
+            Err(_) if matches!(last, Some((_, false))) => return Ok(None),
+            answer => answer?,
+        };
+        let seen: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let enforces = answer.status == 200
+            && seen.get("enforced") == Some(&Value::Bool(true))
+            && seen.get("principal").and_then(Value::as_str)
+                == link.user.as_ref().map(Principal::as_str);
+        let age =
+            if matches!(answer.status, 403 | 404) { REJECTION_AGE_MAX } else { VERDICT_AGE_MAX };
+        *self.verdict.lock() = Some((Instant::now() + age, enforces));
+        Ok(enforces.then_some(link))
+    }
 }
 
 impl Link {
@@ -79,24 +134,21 @@ impl Link {
         let tls = tls.chain([("security.protocol".to_owned(), "SSL")]);
         let tls = is_https.then(|| Security::from_properties(tls)).transpose();
         let tls = tls.map_err(|error| plain(format!("{prefix}ssl.*: {error}")))?;
-        Ok(Some(Link { kind, url, login, ssl, tls }))
+        Ok(Some(Link { kind, url, login, user: None, ssl, tls }))
     }
 
     /// The same service for one user.
-    pub fn for_user(&self, login: Option<(&str, &str)>) -> Link {
-        let theirs = || login.map(|(user, password)| format!("{user}:{password}"));
+    pub fn for_user(&self, login: Option<Login<'_>>) -> Link {
+        let theirs = || login.map(|Login { user, password, .. }| format!("{user}:{password}"));
         Link { login: self.login.clone().or_else(theirs), ..self.clone() }
     }
 
-    pub fn registry_client(
-        &self,
-        login: Option<(&str, &str)>,
-    ) -> Result<RegistryClient, ConfigError> {
+    pub fn registry_client(&self) -> Result<RegistryClient, ConfigError> {
         let mut settings = vec![("schema.registry.url".to_owned(), self.url.clone())];
         settings.extend(
             self.ssl.iter().map(|it| (format!("schema.registry.ssl.{}", it.0), it.1.clone())),
         );
-        if let Some(login) = self.for_user(login).login {
+        if let Some(login) = self.login.clone() {
             settings.push(("basic.auth.credentials.source".to_owned(), "USER_INFO".to_owned()));
             settings.push(("basic.auth.user.info".to_owned(), login));
         }
@@ -129,6 +181,16 @@ impl Link {
         })
     }
 
+    /// Gets a path that only Headwater's services have. It fails only if the service or its proxy says that it is down.
+    pub async fn probe(&self, path: &str) -> Outcome<Response> {
+        let url = format!("{}{path}", self.url);
+        let answer = self.request("GET", &url, None).send().await.map_err(|it| self.away(it))?;
+        match answer.status {
+            502..=504 => Err(self.refusal(answer.status, &answer.body)),
+            _ => Ok(answer),
+        }
+    }
+
     /// Posts a request whose answer comes in pieces. The caller bounds them.
     pub async fn open(&self, path: &str, body: &Value) -> Outcome<Streamed> {
         let url = format!("{}{path}", self.url);
@@ -148,6 +210,7 @@ impl Link {
         headers.extend(
             self.login.iter().map(|it| ("authorization", format!("Basic {}", STANDARD.encode(it)))),
         );
+        headers.extend(self.user.iter().map(|it| (ON_BEHALF_OF, on_behalf_of(it))));
         let body = body.map(Value::to_string).unwrap_or_default().into_bytes();
         let (timeout, bytes_max) = (ANSWER_TIME_MAX, ANSWER_BYTES_MAX);
         Call { method, url, headers, body, tls: self.tls.as_ref(), timeout, bytes_max }
@@ -172,7 +235,7 @@ impl Link {
             Ok(StatusCode::UNAUTHORIZED) => {
                 Failure::forbidden(format!("{} refuses the login", self.kind.title())).remedy(
                     format!(
-                        "Give it the same user, or set {}basic.auth.user.info.",
+                        "Set authentication.method=KAFKA there, or set {}basic.auth.user.info.",
                         self.kind.prefix()
                     ),
                 )

@@ -1,83 +1,138 @@
-//! One user's way to the cluster. Each request to a broker carries that user's login, so the broker's ACLs decide.
+//! One user's way to the cluster and its services, and the checks of that user's ACLs.
 
 use crate::api::cluster;
-use crate::config::{ConfigError, ConsoleConfig};
+use crate::config::ConsoleConfig;
 use crate::failure::{Failure, Outcome};
 use crate::history::History;
-use crate::services::{Kind, Link};
+use crate::services::{Kind, Link, UserLink};
 use headwater_client::acl::Operation;
 use headwater_client::protocol::messages::describe_cluster::DescribeClusterRequest;
 use headwater_client::{AdminClient, Destination};
+use headwater_formats::framing::SchemaId;
+use headwater_http::Principal;
+use headwater_http::internal::{Authorizer, Permissions, Resource};
 use headwater_registry_client::RegistryClient;
+use serde::de::IgnoredAny;
 use std::sync::Arc;
 use tokio::sync::watch;
 
+/// The console's name in metrics and in the audit log.
+pub(crate) const SERVICE: &str = "console";
+
+/// The clients of one identity: a user's, or the console's own.
+#[derive(Clone)]
+pub(crate) struct Clients {
+    pub admin: AdminClient,
+    pub registry: Option<RegistryClient>,
+    /// By [`Kind`].
+    pub links: [Option<Link>; 3],
+}
+
 pub(crate) struct Session {
-    /// `None` if the console has no login.
-    pub user: Option<String>,
+    pub principal: Principal,
     pub config: Arc<ConsoleConfig>,
     /// Its `client()` has the config and the security for this user's consumers and producers.
     pub admin: AdminClient,
-    /// The client that reads and writes records with schemas.
+    /// The client that reads and writes records with schemas. See [`Session::may_read_schema`].
     pub registry: Option<RegistryClient>,
     pub history: History,
     pub cluster: cluster::Work,
-    links: [Option<Link>; 3],
+    /// `None` if `admin` has the user's own login, so that the brokers decide.
+    authorizer: Option<Authorizer>,
+    links: [Option<UserLink>; 3],
     has_ended: watch::Sender<bool>,
 }
 
 impl Session {
     pub fn new(
         config: &Arc<ConsoleConfig>,
-        login: Option<(&str, &str)>,
-    ) -> Result<Session, ConfigError> {
-        let (security, client) = config.clients(login)?;
-        let links = [&config.registry, &config.connect, &config.sql];
-        Ok(Session {
-            user: login.map(|(user, _)| user.to_owned()),
+        principal: Principal,
+        Clients { admin, registry, links }: Clients,
+        authorizer: Option<Authorizer>,
+    ) -> Session {
+        Session {
+            links: links.map(|link| link.map(|link| UserLink::new(link, &principal))),
+            principal,
             config: Arc::clone(config),
-            admin: AdminClient::with_security(client, security),
-            registry: config.registry_client(login)?,
+            admin,
+            registry,
             history: History::default(),
             cluster: cluster::Work::default(),
-            links: links.map(|link| link.as_ref().map(|link| link.for_user(login))),
+            authorizer,
             has_ended: watch::Sender::new(false),
-        })
+        }
     }
 
-    /// Refuses a change in a console that is read-only, and logs any other.
-    pub fn may_change(&self, call: &str) -> Outcome<()> {
+    /// Refuses a change in a console that is read-only.
+    pub fn may_change(&self) -> Outcome<()> {
         if self.config.is_read_only {
             let remedy = "Start it without --read-only to make changes.";
             return Err(Failure::forbidden("This console is read-only").remedy(remedy));
         }
-        tracing::info!(call, user = self.user, "the console takes a change");
         Ok(())
     }
 
-    /// A service, for a user who has the right `needs` on the cluster.
+    /// The permissions that the console must check for this user. They allow everything if the brokers decide.
+    pub async fn permissions(&self) -> Outcome<Permissions> {
+        match &self.authorizer {
+            Some(authorizer) => Ok(authorizer.permissions(&self.principal).await?),
+            None => Ok(Permissions::unrestricted(SERVICE, self.principal.clone())),
+        }
+    }
+
+    /// Fails if the console must check this permission, and the user lacks it.
+    pub async fn need(&self, operation: Operation, resource: Resource<'_>) -> Outcome<()> {
+        Ok(self.permissions().await?.check(operation, resource)?)
+    }
+
+    /// A service, for a call of this user.
     ///
-    /// A service works with its own rights, on any topic, and it may have no login. So the console asks the broker
-    /// first: `Describe` to look at a service, and `Alter` to change it or to read records through it.
-    pub async fn service(&self, kind: Kind, needs: Operation) -> Outcome<&Link> {
-        let link = self.links.get(kind as usize).and_then(Option::as_ref).ok_or_else(|| {
+    /// A service that does not apply the user's ACLs works on any topic. Then the user needs `fallback` on the cluster:
+    /// `Describe` to look at the service, and `Alter` to change it or to read records through it.
+    pub async fn service(&self, kind: Kind, fallback: Operation) -> Outcome<&Link> {
+        if let Some(link) = self.enforcing(kind).await? {
+            return Ok(link);
+        }
+        if !self.may_on_cluster(fallback).await? {
+            let title = kind.title();
+            return Err(Failure::forbidden(format!(
+                "{title} does not apply your ACLs, so you need the permission {fallback} on the cluster"
+            ))
+            .remedy("Ask an administrator for that ACL, or to set authentication.method=KAFKA at that service."));
+        }
+        Ok(self.link(kind)?.plain())
+    }
+
+    /// The service, if it applies this user's ACLs.
+    pub async fn enforcing(&self, kind: Kind) -> Outcome<Option<&Link>> {
+        let link = self.link(kind)?;
+        if self.authorizer.is_some() && !self.permissions().await?.is_enforced() {
+            return Ok(None);
+        }
+        link.enforcing().await
+    }
+
+    /// Asks the registry on the user's behalf, because [`Session::registry`] may have another identity, and it caches.
+    pub async fn may_read_schema(&self, id: SchemaId) -> Outcome<()> {
+        let Some(registry) = self.enforcing(Kind::Registry).await? else { return Ok(()) };
+        let kind = if matches!(id, SchemaId::Id(_)) { "ids" } else { "guids" };
+        registry.call::<IgnoredAny>("GET", &format!("/schemas/{kind}/{id}"), None).await.map(drop)
+    }
+
+    fn link(&self, kind: Kind) -> Outcome<&UserLink> {
+        self.links.get(kind as usize).and_then(Option::as_ref).ok_or_else(|| {
             Failure::missing(format!("{} is not set up", kind.title())).remedy(format!(
                 "Start the console with --set {}url=http://HOST:PORT.",
                 kind.prefix()
             ))
-        })?;
-        if !self.may_on_cluster(needs).await? {
-            return Err(Failure::forbidden(format!(
-                "{} needs the right {needs} on the cluster",
-                kind.title()
-            ))
-            .remedy("Ask an administrator for that ACL."));
-        }
-        Ok(link)
+        })
     }
 
-    /// Whether the user has a right on the cluster. Over PLAINTEXT nobody has a name, so the console checks nothing.
+    /// Whether the user has a permission on the cluster. The identity of `admin` needs it too, unless that has no name.
     pub async fn may_on_cluster(&self, operation: Operation) -> Outcome<bool> {
+        if !self.permissions().await?.allows(operation, Resource::Cluster) {
+            return Ok(false);
+        }
         let protocol = self.config.client.get("security.protocol");
         if protocol.is_none_or(|it| it.trim().eq_ignore_ascii_case("PLAINTEXT")) {
             return Ok(true);
@@ -86,13 +141,8 @@ impl Session {
             include_cluster_authorized_operations: true,
             ..Default::default()
         };
-        let rights = self
-            .admin
-            .client()
-            .call(&Destination::AnyBroker, &request)
-            .await?
-            .cluster_authorized_operations;
-        Ok(rights & (1 << operation.code()) != 0)
+        let answer = self.admin.client().call(&Destination::AnyBroker, &request).await?;
+        Ok(answer.cluster_authorized_operations & (1 << operation.code()) != 0)
     }
 
     /// Ends the streams and the background work of this session.

@@ -7,7 +7,9 @@ use crate::history::{self, GroupSample, Point, Sample, Series};
 use crate::session::Session;
 use axum::http::StatusCode;
 use headwater_client::AdminClient;
+use headwater_client::acl::Operation;
 use headwater_client::admin::{DeleteGroupOffsets, DeleteGroups, GroupMember, ListGroupOffsets};
+use headwater_http::internal::Resource;
 use headwater_operations::groups::lag;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -133,7 +135,7 @@ async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<Group
         session.admin.describe_groups([name.clone()]),
         lag::describe(&admin, std::slice::from_ref(&name)),
     );
-    let described = match (only(described), sampled) {
+    let mut described = match (only(described), sampled) {
         (Err(failure), Some(GroupSample { kind, state, .. }))
             if failure.status == StatusCode::NOT_FOUND && kind == "share" =>
         {
@@ -145,13 +147,22 @@ async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<Group
         (outcome, _) => outcome?,
     };
     let mut report = report?;
-    let group = report.groups.pop().unwrap_or_default();
+    let mut group = report.groups.pop().unwrap_or_default();
+    let (permissions, count) = (session.permissions().await?, group.partitions.len());
+    let is_shown = |topic: &str| permissions.allows(Operation::Describe, Resource::Topic(topic));
+    group.partitions.retain(|it| is_shown(&it.topic));
+    described.members.iter_mut().for_each(|it| it.assignment.retain(|key| is_shown(&key.topic)));
+    if group.partitions.len() < count {
+        group.lag = lag_of(&group.partitions);
+        // An error may name a hidden topic.
+        report.errors.clear();
+    }
     let topic = |partitions: &[lag::Partition]| {
         let topic = &partitions.first()?.topic;
         Some(GroupTopic {
             topic: topic.clone(),
             partitions: partitions.len(),
-            lag: partitions.iter().filter_map(|it| it.lag).reduce(i64::saturating_add).map(Long),
+            lag: lag_of(partitions).map(Long),
             written: sample.topics.get(topic).and_then(|it| it.rate),
             read: sampled.and_then(|it| it.topics.get(topic)?.rate),
         })
@@ -170,6 +181,10 @@ async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<Group
         members: described.members.into_iter().map(member).collect(),
         gaps: report.errors.iter().take(GAPS_MAX).map(ToString::to_string).collect(),
     })
+}
+
+fn lag_of(partitions: &[lag::Partition]) -> Option<i64> {
+    partitions.iter().filter_map(|it| it.lag).reduce(i64::saturating_add)
 }
 
 fn offset(partition: lag::Partition) -> GroupOffset {
@@ -200,6 +215,7 @@ async fn delete(session: Arc<Session>, Named { name }: Named) -> Outcome<()> {
 
 async fn delete_offsets(session: Arc<Session>, input: GroupAndTopic) -> Outcome<()> {
     let GroupAndTopic { group, topic } = input;
+    session.need(Operation::Read, Resource::Topic(&topic)).await?;
     let call = ListGroupOffsets { groups: vec![group.clone()], require_stable: false };
     let committed = only(session.admin.list_group_offsets(call).await)?;
     let partitions: Vec<_> = committed.into_keys().filter(|key| key.topic == topic).collect();

@@ -7,6 +7,7 @@ mod connectors;
 mod flow;
 mod groups;
 mod history;
+mod internal_topics;
 mod records;
 mod reset;
 mod schemas;

@@ -1,14 +1,19 @@
 //! Resets the offsets of a group. The preview and the change make the same plan.
 
 use super::groups::admin_for;
+use super::topics::only;
 use crate::calls::{Calls, Long};
 use crate::failure::{Failure, Outcome};
 use crate::history;
 use crate::session::Session;
 use headwater_client::AdminClient;
+use headwater_client::acl::Operation;
+use headwater_client::admin::ListGroupOffsets;
+use headwater_http::internal::Resource;
 use headwater_operations::groups::TopicPartitions;
 use headwater_operations::groups::reset::{self, Plan, Report, Target};
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use ts_rs::TS;
 
@@ -48,16 +53,50 @@ pub(super) fn add(calls: &mut Calls) {
 
 async fn preview(session: Arc<Session>, input: OffsetReset) -> Outcome<Vec<ResetRow>> {
     let sample = history::latest(&session).await?;
-    rows(plan(&admin_for(&session, &sample, &input.group), input).await?.report())
+    let admin = admin_for(&session, &sample, &input.group);
+    let topics = selection(&session, &input, Operation::Describe).await?;
+    rows(plan(&admin, &topics, input).await?.report())
 }
 
 async fn execute(session: Arc<Session>, input: OffsetReset) -> Outcome<Vec<ResetRow>> {
-    rows(&plan(&session.admin, input).await?.execute(&session.admin).await?)
+    let topics = selection(&session, &input, Operation::Read).await?;
+    rows(&plan(&session.admin, &topics, input).await?.execute(&session.admin).await?)
 }
 
-async fn plan(admin: &AdminClient, input: OffsetReset) -> Outcome<Plan> {
-    let topic = input.topic.map(|text| text.parse::<TopicPartitions>());
-    let topic = topic.transpose().map_err(Failure::bad)?;
+/// The partitions to reset, if the user has the permission `needed` on their topics. An empty list means all of the group.
+async fn selection(
+    session: &Session,
+    input: &OffsetReset,
+    needed: Operation,
+) -> Outcome<Vec<TopicPartitions>> {
+    let permissions = session.permissions().await?;
+    let topics = match &input.topic {
+        Some(text) => vec![text.parse::<TopicPartitions>().map_err(Failure::bad)?],
+        None if !permissions.is_enforced() => Vec::new(),
+        // A broker leaves out the topics that its client may not describe.
+        None => {
+            let call =
+                ListGroupOffsets { groups: vec![input.group.clone()], require_stable: false };
+            let mut seen = BTreeMap::<_, BTreeSet<_>>::new();
+            for key in only(session.admin.list_group_offsets(call).await)?.into_keys() {
+                seen.entry(key.topic).or_default().insert(key.partition);
+            }
+            seen.retain(|topic, _| permissions.allows(Operation::Describe, Resource::Topic(topic)));
+            if seen.is_empty() {
+                return Err(headwater_operations::Error::NoOffsets(input.group.clone()).into());
+            }
+            seen.into_iter().map(|(topic, all)| TopicPartitions::new(topic, Some(all))).collect()
+        }
+    };
+    topics.iter().try_for_each(|it| permissions.check(needed, Resource::Topic(&it.topic)))?;
+    Ok(topics)
+}
+
+async fn plan(
+    admin: &AdminClient,
+    topics: &[TopicPartitions],
+    input: OffsetReset,
+) -> Outcome<Plan> {
     let target = match input.to {
         ResetTarget::Earliest => Target::Earliest,
         ResetTarget::Latest => Target::Latest,
@@ -65,7 +104,7 @@ async fn plan(admin: &AdminClient, input: OffsetReset) -> Outcome<Plan> {
         ResetTarget::Offset(Long(offset)) => Target::Offset(offset),
         ResetTarget::Shift(Long(by)) => Target::Shift(by),
     };
-    Ok(reset::plan(admin, &input.group, topic.as_slice(), &target).await?)
+    Ok(reset::plan(admin, &input.group, topics, &target).await?)
 }
 
 /// The rows of a report that has no error.

@@ -1,18 +1,24 @@
 //! The settings of a topic or a broker.
 
 use super::changes::{outdated, until_shown};
+use super::internal_topics;
 use super::topics::only;
 use crate::calls::Calls;
 use crate::failure::Outcome;
 use crate::session::Session;
 use headwater_client::BrokerId;
+use headwater_client::acl::Operation;
 use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigEntry, ConfigOperation, ConfigResource, ConfigSource,
     DescribeConfigs,
 };
+use headwater_http::internal::Resource;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use ts_rs::TS;
+
+/// These settings of a topic can make the brokers delete its records.
+const DELETING: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
 
 #[derive(Deserialize, TS)]
 #[serde(rename_all = "lowercase")]
@@ -52,6 +58,13 @@ pub(super) fn add(calls: &mut Calls) {
 }
 
 impl SettingsOwner {
+    fn in_acls(&self) -> Resource<'_> {
+        match self {
+            Self::Topic(name) => Resource::Topic(name),
+            Self::Broker(_) => Resource::Cluster,
+        }
+    }
+
     /// The resource, and the source of its own values.
     fn resource(self) -> (ConfigResource, ConfigSource) {
         match self {
@@ -62,6 +75,7 @@ impl SettingsOwner {
 }
 
 async fn list(session: Arc<Session>, owner: SettingsOwner) -> Outcome<Vec<SettingRow>> {
+    session.need(Operation::DescribeConfigs, owner.in_acls()).await?;
     let (resource, own) = owner.resource();
     let resources = [(resource, None)].into();
     let call = DescribeConfigs { resources, synonyms: true, documentation: true };
@@ -96,6 +110,12 @@ fn row(entry: ConfigEntry, own: ConfigSource) -> SettingRow {
 
 async fn alter(session: Arc<Session>, input: SettingChange) -> Outcome<()> {
     let SettingChange { owner, name, was, value } = input;
+    session.need(Operation::AlterConfigs, owner.in_acls()).await?;
+    if let SettingsOwner::Topic(topic) = &owner
+        && DELETING.contains(&name.trim())
+    {
+        internal_topics::refuse(&session, topic, "headwater config alter").await?;
+    }
     let (resource, own) = owner.resource();
     // The value, and whether it is an own one. A secret has no value here.
     let look = || async {

@@ -1,6 +1,7 @@
 //! Topics: the list, one topic with its partitions and readers, and the changes.
 
 use super::changes::until_shown;
+use super::internal_topics;
 use crate::calls::{Calls, Long, Named, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::history::{self, Point, Sample, Series, TopicSample};
@@ -121,7 +122,7 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<TopicList> {
     Ok(TopicList { topics: rows(&sample.topics), is_outline: false, gaps: sample.gaps.clone() })
 }
 
-async fn described(session: &Session, name: &str) -> Outcome<TopicDescription> {
+pub(super) async fn described(session: &Session, name: &str) -> Outcome<TopicDescription> {
     only(session.admin.describe_topics([name.to_owned()]).await)
 }
 
@@ -192,6 +193,7 @@ async fn create(session: Arc<Session>, input: TopicToCreate) -> Outcome<()> {
 }
 
 async fn grow(session: Arc<Session>, TopicGrowth { name, total }: TopicGrowth) -> Outcome<()> {
+    internal_topics::refuse(&session, &name, "headwater topic alter").await?;
     let topics = [(name.clone(), MorePartitions { total, assignment: None })].into();
     only(session.admin.create_partitions(CreatePartitions { topics, ..Default::default() }).await)?;
     settle(&session, &name, |partitions| partitions >= usize::try_from(total).unwrap_or(0)).await;
@@ -199,10 +201,7 @@ async fn grow(session: Arc<Session>, TopicGrowth { name, total }: TopicGrowth) -
 }
 
 async fn delete(session: Arc<Session>, Named { name }: Named) -> Outcome<()> {
-    if described(&session, &name).await?.internal {
-        return Err(Failure::bad(format!("The brokers keep their own state in topic {name}"))
-            .remedy("`headwater topic delete --force` deletes it, and that state is lost."));
-    }
+    internal_topics::refuse(&session, &name, "headwater topic delete --force").await?;
     let call = DeleteTopics { topics: vec![TopicKey::Name(name.clone())], ..Default::default() };
     only(session.admin.delete_topics(call).await)?;
     settle(&session, &name, |partitions| partitions == 0).await;

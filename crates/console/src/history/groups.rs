@@ -10,7 +10,8 @@ use headwater_client::core::{Advice, Answers, Operation, Refusal};
 use headwater_client::protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse,
 };
-use headwater_client::{AdminClient, BrokerId, Destination, Outcomes, Subject};
+use headwater_client::{AdminClient, BrokerId, Destination, Outcomes, Subject, acl};
+use headwater_http::internal::{Permissions, Resource};
 use std::collections::BTreeMap;
 
 /// The first version of `OffsetFetch` that takes many groups. Apache Kafka has it since 3.0.
@@ -82,6 +83,14 @@ impl Reading {
 pub(super) struct Found(String, GroupSample);
 
 impl Found {
+    /// The group with only those topics that the user may describe.
+    pub fn permitted(mut self, permissions: &Permissions) -> Option<Found> {
+        let allows =
+            |resource: Resource<'_>| permissions.allows(acl::Operation::Describe, resource);
+        self.1.topics.retain(|topic, _| allows(Resource::Topic(topic)));
+        allows(Resource::Group(&self.0)).then_some(self)
+    }
+
     pub fn measured(self, topics: &BTreeMap<String, TopicSample>) -> (String, GroupSample) {
         let Found(name, mut group) = self;
         for (topic, reading) in &mut group.topics {

@@ -1,6 +1,6 @@
 //! The numbers of all topics and groups, now and over the last minutes.
 //!
-//! Kafka keeps no rates and no past, so each session samples the cluster in the background, with its user's rights.
+//! Kafka keeps no rates and no past, so each session samples the cluster in the background, and keeps what its user may describe.
 //! The lists of the pages come from the latest sample and ask no broker.
 
 mod groups;
@@ -71,7 +71,7 @@ pub(crate) async fn outline(session: &Session) -> Outcome<Option<BTreeMap<String
             return Ok(None);
         }
     }
-    sample::outline(&session.admin).await.map(Some)
+    sample::outline(session).await.map(Some)
 }
 
 /// The latest sample, or the reason why it has failed. The first call starts the sampler.
@@ -95,7 +95,7 @@ pub(crate) async fn latest(session: &Arc<Session>) -> Outcome<Arc<Sample>> {
         }
     };
     let outcome = tokio::select! { outcome = fresh => outcome, () = session.ended() => None };
-    outcome.unwrap_or_else(|| Err(Failure::unavailable("The login has ended")))
+    outcome.unwrap_or_else(|| Err(Failure::login_ended()))
 }
 
 /// The past of one number, the oldest point first. Only [`latest`] keeps the sampler running.

@@ -9,6 +9,7 @@ use futures_util::future::join_all;
 use headwater_client::acl::Operation;
 use headwater_client::protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use headwater_client::{AdminClient, BrokerId, Destination};
+use headwater_http::internal::{Permissions, Resource};
 use headwater_operations::PROBE_TIMEOUT;
 use std::collections::BTreeMap;
 use tokio::time::{Instant, timeout};
@@ -23,8 +24,16 @@ pub(crate) struct Sample {
 }
 
 /// The topics without the numbers of their logs. They take one request.
-pub(super) async fn outline(admin: &AdminClient) -> Outcome<BTreeMap<String, TopicSample>> {
-    Ok(topics::listed(&all_topics(admin).await?))
+pub(super) async fn outline(session: &Session) -> Outcome<BTreeMap<String, TopicSample>> {
+    let (mut metadata, permissions) =
+        tokio::try_join!(all_topics(&session.admin), session.permissions())?;
+    keep_permitted(&mut metadata, &permissions);
+    Ok(topics::listed(&metadata, &session.config.service_topics))
+}
+
+fn keep_permitted(metadata: &mut MetadataResponse, permissions: &Permissions) {
+    let allows = |name: &str| permissions.allows(Operation::Describe, Resource::Topic(name));
+    metadata.topics.retain(|topic| topic.name.as_deref().is_some_and(allows));
 }
 
 async fn all_topics(admin: &AdminClient) -> Outcome<MetadataResponse> {
@@ -45,8 +54,10 @@ impl Sample {
             // A refused request every few seconds would fill the broker's log of denials.
             soon(session.may_on_cluster(Operation::Describe)),
         );
-        let (metadata, has_sizes) = (metadata?, has_sizes.unwrap_or(false));
+        let (mut metadata, has_sizes) = (metadata?, has_sizes.unwrap_or(false));
         admin.client().update_cluster(|cluster| Some(cluster.after_all_topics(&metadata)));
+        let permissions = session.permissions().await?;
+        keep_permitted(&mut metadata, &permissions);
 
         let (taken, metadata) = (Instant::now(), &metadata);
         let ask = |broker: BrokerId| async move {
@@ -55,7 +66,7 @@ impl Sample {
         };
         let answers = join_all(metadata.brokers.iter().map(|it| ask(BrokerId(it.node_id)))).await;
 
-        let topics = topics::listed(metadata);
+        let topics = topics::listed(metadata, &session.config.service_topics);
         let mut sample = Sample { taken, topics, groups: BTreeMap::new(), gaps: Vec::new() };
         let mut found = Vec::new();
         for (broker, (logs, groups)) in answers {
@@ -65,7 +76,8 @@ impl Sample {
                 sample.gaps.push(format!("Numbers of broker {broker} are missing: {reason}"));
             }
         }
-        sample.groups = found.into_iter().map(|group| group.measured(&sample.topics)).collect();
+        let found = found.into_iter().filter_map(|group| group.permitted(&permissions));
+        sample.groups = found.map(|group| group.measured(&sample.topics)).collect();
         if let Some(base) = base {
             sample.add_rates(base);
         }

@@ -8,6 +8,7 @@ use headwater_client::protocol::messages::list_offsets::{
 };
 use headwater_client::protocol::messages::metadata::{MetadataResponse, MetadataResponseTopic};
 use headwater_client::{AdminClient, BrokerId, Destination, Uuid};
+use headwater_operations::internal::ServiceTopics;
 use std::collections::BTreeMap;
 
 /// The timestamps that stand for the two ends of a log in a request.
@@ -22,7 +23,7 @@ pub(crate) struct TopicSample {
     pub internal: bool,
     /// The offsets from the start to the end of each log. Compaction and transactions leave fewer records.
     pub records: i64,
-    /// The size of the leaders' logs. It needs the right `Describe` on the cluster.
+    /// The size of the leaders' logs. It needs the permission `Describe` on the cluster.
     pub bytes: Option<i64>,
     /// Records a second.
     pub rate: Option<f64>,
@@ -45,13 +46,15 @@ pub(crate) struct Log {
 }
 
 impl TopicSample {
-    fn new(name: &str, topic: &MetadataResponseTopic) -> TopicSample {
+    fn new(name: &str, topic: &MetadataResponseTopic, of_services: &ServiceTopics) -> TopicSample {
         let all = || topic.partitions.iter();
         let mut sample = TopicSample {
             id: topic.topic_id,
             partitions: all().len(),
             replicas: all().map(|it| it.replica_nodes.len()).min().unwrap_or(0),
-            internal: topic.is_internal || is_of_service(name),
+            internal: topic.is_internal
+                || name.starts_with('_')
+                || of_services.kind(name).is_some(),
             records: 0,
             bytes: None,
             rate: None,
@@ -90,10 +93,13 @@ impl TopicSample {
     }
 }
 
-pub(super) fn listed(metadata: &MetadataResponse) -> BTreeMap<String, TopicSample> {
+pub(super) fn listed(
+    metadata: &MetadataResponse,
+    of_services: &ServiceTopics,
+) -> BTreeMap<String, TopicSample> {
     let sampled = |topic: &MetadataResponseTopic| {
         let name = topic.name.as_deref()?;
-        Some((name.to_owned(), TopicSample::new(name, topic)))
+        Some((name.to_owned(), TopicSample::new(name, topic, of_services)))
     };
     metadata.topics.iter().filter_map(sampled).collect()
 }
@@ -172,10 +178,4 @@ impl Logs {
             }
         }
     }
-}
-
-fn is_of_service(name: &str) -> bool {
-    name.starts_with('_')
-        || ["connect-configs", "connect-offsets", "connect-status"].contains(&name)
-        || name.ends_with("ksql_processing_log")
 }

@@ -1,6 +1,10 @@
 //! The console without a browser. `web/tests` has the tests with one.
 
-#![allow(clippy::unwrap_used, reason = "a test may panic")]
+#![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test may panic")]
 
+mod logins;
+mod permissions;
+mod services;
 mod settings;
+mod support;
 mod types;

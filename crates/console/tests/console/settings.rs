@@ -6,8 +6,7 @@ const EXPOSED: &str = "listeners=http://0.0.0.0:9021";
 const SASL: &str = "client.security.protocol=SASL_PLAINTEXT client.sasl.mechanism=PLAIN";
 
 fn read(settings: &str) -> Result<ConsoleConfig, ConfigError> {
-    let pairs = settings.split(' ').map(|pair| pair.split_once('=').unwrap());
-    ConsoleConfig::from_properties(pairs.map(|(name, value)| (name.into(), value.into())).collect())
+    ConsoleConfig::from_properties(crate::support::settings(settings))
 }
 
 fn refusal(settings: &str) -> String {
@@ -29,6 +28,10 @@ fn without_a_login_it_serves_loopback_only() {
 fn a_misspelt_protection_refuses_the_start() {
     assert_eq!(refusal("readonly=true"), "the console has no setting readonly");
     assert_eq!(refusal("read.only=yes"), "read.only must be true or false");
+    assert!(
+        refusal(&format!("{SASL} client.sasl.mechanism=OAUTHBEARER")).contains("must name PLAIN")
+    );
+    assert!(refusal(&format!("{SASL},SCRAM")).contains("not supported"));
     assert!(refusal("security.protocol=SASL_SSL").contains("put client. in front"));
     assert!(
         refusal("connect.url=http://localhost connect.ssl.truststore.location=x").contains("https")

@@ -1,6 +1,6 @@
 // The pages of Connect. The tests run only the generator, which connects to nothing.
 import type { ConnectorCheck, ConnectorDetails, ConnectorForm } from "../src/types";
-import { commandOf, expect, inspect, letReaderDescribe, logIn, open, test } from "./fixtures";
+import { allowReader, commandOf, expect, inspect, logIn, open, test } from "./fixtures";
 import type { Platform } from "./platform";
 
 const GENERATOR = { "connector.class": "headwater.GeneratorConnector", iterations: "3" };
@@ -171,22 +171,23 @@ test("the form of a plugin with an address starts no check", async ({ request, d
   expect(await isChecked("io.debezium.connector.postgresql.PostgresConnector")).toBe(false);
 });
 
-test("connectors need rights, and a read-only console has no buttons", async ({ page, secured, readOnly }) => {
+test("connectors need permissions, and a read-only console has no buttons", async ({ page, secured, readOnly }) => {
   await create(secured, { name: "guarded", "kafka.topic": "guarded-by-connect" });
-  await letReaderDescribe(secured);
+  const acl = "describe,describe-configs group connect-guarded";
+  await allowReader(page, secured, acl, "connectors.list", "guarded");
   await logIn(page, secured, "nobody", "/connectors");
-  await expect(page.getByRole("alert")).toContainText(/needs the right describe/i);
+  expect(await (await page.request.post(`${secured.url}/api/connectors.list`, { data: {} })).json()).toEqual([]);
   await logIn(page, secured, "reader", "/connectors/guarded");
   const dialog = await open(page, "Pause");
   await dialog.getByRole("button", { name: "Pause" }).click();
-  await expect(dialog.getByRole("alert")).toContainText(/needs the right alter/i);
+  await expect(dialog.getByRole("alert")).toContainText("lacks the permission ALTER_CONFIGS");
   const data = { replaces: null, config: { ...GENERATOR, name: "unwanted", "kafka.topic": "unwanted" } };
   for (const url of [secured.url, readOnly.url]) {
     for (const name of ["check", "save"]) expect((await page.request.post(`${url}/api/connectors.${name}`, { data })).status()).toBe(403);
   }
   expect(await secured.shell("headwater connector list")).not.toMatch(/PAUSED|unwanted/);
   await secured.shell("headwater connector delete guarded");
-  await secured.shell("headwater acl remove User:reader describe cluster");
+  await secured.shell(`headwater acl remove User:reader ${acl}`);
 
   await page.goto(`${readOnly.url}/connectors/orders-generator`);
   await expect(page.getByRole("table", { name: "tasks" })).toContainText("Running");

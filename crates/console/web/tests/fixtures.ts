@@ -53,10 +53,11 @@ export async function createTopic(platform: Platform, name: string, flags = ""):
   }
 }
 
-/** Lets `reader` describe the cluster, and waits until a broker knows the ACL. Not each page asks again by itself. */
-export async function letReaderDescribe(platform: Platform): Promise<void> {
-  await platform.shell("headwater acl add User:reader describe cluster");
-  await expect.poll(() => platform.shell("headwater acl list")).toMatch(/User:reader .* describe +cluster/);
+/** Gives `reader` an ACL, and waits until `call` gives `shown` to that user. Not each page asks again by itself. */
+export async function allowReader(page: Page, platform: Platform, acl: string, call: string, shown: string): Promise<void> {
+  await platform.shell(`headwater acl add User:reader ${acl}`);
+  await logIn(page, platform, "reader");
+  await expect.poll(async () => (await page.request.post(`${platform.url}/api/${call}`, { data: {} })).text()).toContain(shown);
 }
 
 /** Opens the dialog of an action. */

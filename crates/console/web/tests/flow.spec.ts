@@ -50,11 +50,11 @@ test("the map and the readers of a topic name a broker that does not answer", as
   }
 });
 
-test("the map of a user without rights is empty, and says what it lacks", async ({ page, secured }) => {
+test("the map of a user without permissions is empty", async ({ page, secured }) => {
   await secured.shell("headwater topic create map-secret; seq 2 | headwater produce map-secret; headwater consume map-secret --group map-spy --count 1");
   await logIn(page, secured, "admin", "/flow?search=map-secret");
   await expect(page.locator(".node")).toHaveCount(2);
   await logIn(page, secured, "nobody", "/flow");
   await expect(page.getByText("Nothing flows yet")).toBeVisible();
-  await expect(page.getByText("The map lacks the connectors")).toContainText("needs the right");
+  await expect(page.getByText("The map lacks")).toHaveCount(0);
 });

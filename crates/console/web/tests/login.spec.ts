@@ -50,6 +50,15 @@ test("an ended login brings the login form, however late its answer comes", asyn
   await page.unrouteAll({ behavior: "ignoreErrors" });
 });
 
+test("a login that the next request does not find gives the reason", async ({ page, secured }) => {
+  await page.route("**/api/about", (route) => route.fulfill({ status: 401, json: { message: "Log in first", remedy: null } }));
+  await page.goto(secured.url);
+  await page.getByLabel("User").fill("admin");
+  await page.getByLabel("Password").fill(password("admin"));
+  await page.keyboard.press("Enter");
+  await expect(page.getByRole("alert")).toContainText("sticky sessions");
+});
+
 test("no call works without a login", async ({ secured, request }) => {
   for (const name of ["Reads", "Changes", "Streams"].flatMap(calls)) {
     expect((await request.post(`${secured.url}/api/${name}`, { data: {} })).status(), name).toBe(401);
@@ -101,15 +110,19 @@ test("a page says so when its server is gone", async ({ page, demo }) => {
   await expect(page.getByRole("alert")).toContainText("The console's server does not answer");
 });
 
-test("a console with a login of its own has only that user's rights at the services", async ({ secured, request }) => {
+test("a console with a login of its own that cannot read the ACLs denies, and names the fixes", async ({ secured, request }) => {
   const login = ["security.protocol=SASL_PLAINTEXT", "sasl.mechanism=PLAIN", "sasl.username=nobody", `sasl.password=${password("nobody")}`];
   await request.post(`${secured.url}/api/session.login`, { data: { user: " admin ", password: password("admin") } });
   const { bootstrap, user } = await (await request.post(`${secured.url}/api/about`, { data: {} })).json();
   expect(user).toBe("admin");
-  const own = await startConsole({ ...secured.parts, broker: bootstrap }, ...login.flatMap((it) => ["--set", `client.${it}`]));
-  const status = (await request.post(`${own.url}/api/connectors.list`, { data: {} })).status();
-  await own.stop();
-  expect(status).toBe(403);
+  const settings = login.map((it) => `client.${it}`);
+  for (const [more, status, text] of [[[], 503, "authorization.enabled=false"], [["authorization.enabled=false"], 403, "DESCRIBE on the cluster"]] as const) {
+    const own = await startConsole({ ...secured.parts, broker: bootstrap }, ...[...settings, ...more].flatMap((it) => ["--set", it]));
+    const answer = await request.post(`${own.url}/api/connectors.list`, { data: {} });
+    const got = [answer.status(), await answer.text()];
+    await own.stop();
+    expect(got).toEqual([status, expect.stringContaining(text)]);
+  }
 });
 
 test("a command with a control character cannot be copied", async ({ page, demo, request }) => {

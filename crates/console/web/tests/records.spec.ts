@@ -401,7 +401,7 @@ test("ACLs decide, and a download ends with the login", async ({ page, secured }
   expect((await page.request.get(url)).status()).toBe(403);
   const dialog = await open(page, "Produce");
   await dialog.getByRole("button", { name: "Produce" }).click();
-  await expect(dialog.getByRole("alert")).toContainText("the right Write");
+  await expect(dialog.getByRole("alert")).toContainText("the permission WRITE");
   expect(await secured.shell("headwater consume rec-secret -e")).toBe("hidden\n");
 
   // The download is larger than the buffers between the server and this test.

@@ -1,5 +1,5 @@
 // The pages of the schema registry, and the pages of services that are not set up.
-import { commandOf, expect, inspect, letReaderDescribe, logIn, open, test } from "./fixtures";
+import { allowReader, commandOf, expect, inspect, logIn, open, test } from "./fixtures";
 import { startConsole } from "./platform";
 
 const record = (...fields: string[]): string => `{"type":"record","name":"Parcel","fields":[${fields.join(",")}]}`;
@@ -77,22 +77,22 @@ test("a subject links to its topic and its references", async ({ page, demo }) =
   await expect(page.locator(".schema pre")).toContainText("cents");
 });
 
-test("schemas need rights, and a read-only console has no buttons", async ({ page, secured, readOnly }) => {
+test("schemas need permissions, and a read-only console has no buttons", async ({ page, secured, readOnly }) => {
   await secured.shell(`echo '"long"' | headwater schema register guarded - --type avro`);
-  await letReaderDescribe(secured);
+  await allowReader(page, secured, "describe topic guarded", "schemas.list", "guarded");
   await logIn(page, secured, "nobody", "/schemas");
-  await expect(page.getByRole("alert")).toContainText(/needs the right describe/i);
+  expect(await (await page.request.post(`${secured.url}/api/schemas.list`, { data: {} })).json()).toMatchObject({ names: [] });
   await logIn(page, secured, "reader", "/schemas/guarded");
   const dialog = await open(page, "Delete");
   await dialog.getByLabel("Type the name").fill("guarded");
   await dialog.getByRole("button", { name: "Delete" }).click();
-  await expect(dialog.getByRole("alert")).toContainText(/needs the right alter/i);
+  await expect(dialog.getByRole("alert")).toContainText("lacks the permission DELETE");
   const changes = { register: { subject: "other", kind: "AVRO", schema: '"int"', references: [] }, set_level: { subject: "guarded", level: "NONE" } };
   for (const [name, data] of Object.entries(changes)) {
     expect((await page.request.post(`${secured.url}/api/schemas.${name}`, { data })).status()).toBe(403);
   }
   expect(await secured.shell("headwater schema list")).toContain("guarded");
-  await secured.shell("headwater acl remove User:reader describe cluster");
+  await secured.shell("headwater acl remove User:reader describe topic guarded");
 
   await page.goto(`${readOnly.url}/schemas/orders-value`);
   await expect(page.locator(".schema pre")).toContainText("product");

@@ -1,6 +1,6 @@
 // The SQL page.
 import type { Page } from "@playwright/test";
-import { commandOf, expect, inspect, letReaderDescribe, logIn, test } from "./fixtures";
+import { allowReader, commandOf, expect, inspect, logIn, test } from "./fixtures";
 import type { Platform } from "./platform";
 
 const sql = (platform: Platform, text: string): Promise<string> => platform.shell(`headwater sql --timeout 2m <<'EOF'\n${text}\nEOF`);
@@ -121,18 +121,18 @@ test("a read-only console runs only statements that change nothing", async ({ pa
   expect(await sql(demo, "SHOW STREAMS;")).not.toContain("UNWANTED");
 });
 
-test("looking needs Describe, and records and changes need Alter", async ({ page, secured }) => {
+test("the user's ACLs on the topic decide each statement", async ({ page, secured }) => {
   await sql(secured, stream("guarded_by_sql", "n INT"));
-  await letReaderDescribe(secured);
+  await allowReader(page, secured, "describe topic guarded_by_sql", "sql.catalogue", "GUARDED_BY_SQL");
   await logIn(page, secured, "nobody", "/sql");
-  await expect(page.getByRole("alert")).toContainText(/needs the right describe/i);
+  expect(await (await page.request.post(`${secured.url}/api/sql.catalogue`, { data: {} })).json()).toEqual({ sources: [], queries: [] });
   await logIn(page, secured, "reader", "/sql");
   for (const text of ["SELECT * FROM guarded_by_sql;", "PRINT guarded_by_sql;", "DROP STREAM guarded_by_sql;"]) {
     await run(page, "DESCRIBE guarded_by_sql;");
     await expect(rows(page)).toContainText("INTEGER");
     await run(page, text);
-    await expect(page.getByRole("alert")).toContainText(/needs the right alter/i);
+    await expect(page.getByRole("alert")).toContainText("lacks the permission");
   }
   expect(await sql(secured, "SHOW STREAMS;")).toContain("GUARDED_BY_SQL");
-  await secured.shell("headwater acl remove User:reader describe cluster");
+  await secured.shell("headwater acl remove User:reader describe topic guarded_by_sql");
 });

@@ -1,5 +1,6 @@
-//! The findings of `headwater cluster health`, and the quick question whether any broker answers.
+//! The findings of `headwater cluster health` and of the services, and the quick question whether any broker answers.
 
+use super::services::{self, Troubles};
 use super::{ANSWER_TIME_MAX, SURVEY_TIME_MAX, own_admin, within};
 use crate::calls::{Calls, Nothing};
 use crate::failure::{Failure, Outcome};
@@ -54,14 +55,55 @@ async fn check(session: Arc<Session>, _: Nothing) -> Outcome<Health> {
 
 async fn survey(session: &Session) -> Outcome<Health> {
     let (admin, options) = (own_admin(session), Options::default());
-    let report = within(SURVEY_TIME_MAX, "broker", health::check(&admin, &options)).await?;
-    let findings = report.findings.into_iter().map(|one| Finding {
-        severity: one.severity,
-        kind: one.kind,
-        message: one.message,
-        count: one.subjects.len(),
-        subjects: one.subjects.into_iter().take(SUBJECTS_MAX).collect(),
-        remedy: one.remedy,
-    });
-    Ok(Health { is_ok: report.ok, findings: findings.collect() })
+    let (report, Troubles { not_ready, connectors, queries }) = tokio::join!(
+        within(SURVEY_TIME_MAX, "broker", health::check(&admin, &options)),
+        services::troubles(session),
+    );
+    let of_cluster = report?.findings.into_iter();
+    let mut findings: Vec<_> = of_cluster
+        .map(|it| Finding::new(it.severity, it.kind, it.message, it.subjects, it.remedy))
+        .collect();
+    let of_services = [
+        (
+            "service_not_ready",
+            "services that do not answer or are not ready",
+            not_ready,
+            "read the service's log, and its `/readyz`",
+        ),
+        (
+            "connector_failed",
+            "connectors that have failed",
+            connectors,
+            "the connector's page shows the error, and restarts it",
+        ),
+        (
+            "query_failed",
+            "SQL queries that have failed",
+            queries,
+            "`EXPLAIN` with the query's id shows the error",
+        ),
+    ];
+    for (kind, message, subjects, remedy) in of_services {
+        if !subjects.is_empty() && findings.iter().all(|it| it.kind != kind) {
+            let place = findings.iter().take_while(|it| it.severity != Severity::Advice).count();
+            let finding =
+                Finding::new(Severity::Warning, kind, message, subjects, remedy.to_owned());
+            findings.insert(place, finding);
+        }
+    }
+    Ok(Health { is_ok: findings.iter().all(|it| it.severity == Severity::Advice), findings })
+}
+
+impl Finding {
+    fn new(
+        severity: Severity,
+        kind: &'static str,
+        message: &'static str,
+        mut subjects: Vec<String>,
+        remedy: String,
+    ) -> Finding {
+        let count = subjects.len();
+        subjects.truncate(SUBJECTS_MAX);
+        Finding { severity, kind, message, subjects, count, remedy }
+    }
 }

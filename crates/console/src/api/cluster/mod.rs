@@ -7,6 +7,7 @@ mod health;
 mod moves;
 mod overview;
 mod recent;
+mod services;
 mod transactions;
 
 use crate::calls::Calls;

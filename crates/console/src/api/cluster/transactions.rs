@@ -4,6 +4,8 @@ use super::{SURVEY_TIME_MAX, own_admin, within};
 use crate::calls::{Calls, Long, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
+use headwater_client::acl::Operation::{Describe, Read};
+use headwater_http::internal::{Permissions, Resource};
 use headwater_operations::transactions::{self, hanging};
 use headwater_operations::{Error, Selection};
 use serde::Serialize;
@@ -48,8 +50,19 @@ pub(super) fn add(calls: &mut Calls) {
     calls.read("transactions.hanging", find);
 }
 
-fn answer<T>(rows: impl Iterator<Item = T>, errors: Vec<Error>) -> Transactions<T> {
-    Transactions { rows: rows.collect(), gap: errors.into_iter().next().map(Failure::from) }
+fn answer<T>(
+    rows: impl Iterator<Item = T>,
+    errors: Vec<Error>,
+    permissions: &Permissions,
+) -> Transactions<T> {
+    let gap = errors.into_iter().next().map(|error| {
+        match permissions.allows(Describe, Resource::Cluster) {
+            true => Failure::from(error),
+            // The error may name a topic or a transactional id that the user may not see.
+            false => Failure::unavailable("A broker has not answered for all transactions"),
+        }
+    });
+    Transactions { rows: rows.collect(), gap }
 }
 
 /// The server's clock is more likely to agree with the brokers' than the browser's is.
@@ -59,12 +72,19 @@ fn since(ms: i64) -> i64 {
 }
 
 async fn open(session: Arc<Session>, _: Nothing) -> Outcome<Transactions<OpenTransaction>> {
-    let admin = own_admin(&session);
+    let (admin, permissions) = (own_admin(&session), session.permissions().await?);
     let report =
         within(SURVEY_TIME_MAX, "coordinator", transactions::describe(&admin, &[])).await?;
     // A transaction may end between the list and its description.
     let rows =
         report.transactions.into_iter().filter(|row| transactions::OPEN.contains(&&*row.state));
+    let rows = rows.filter(|row| {
+        permissions.allows(Describe, Resource::TransactionalId(&row.transactional_id))
+    });
+    let is_shown = |partition: &String| {
+        let topic = partition.rsplit_once('-').map_or("", |it| it.0);
+        permissions.allows(Describe, Resource::Topic(topic))
+    };
     let rows = rows.map(|row| OpenTransaction {
         id: row.transactional_id,
         state: row.state,
@@ -72,9 +92,9 @@ async fn open(session: Arc<Session>, _: Nothing) -> Outcome<Transactions<OpenTra
         coordinator: row.coordinator,
         age_ms: row.started_ms.map(since),
         timeout_ms: row.timeout_ms,
-        partitions: row.partitions,
+        partitions: row.partitions.into_iter().filter(is_shown).collect(),
     });
-    Ok(answer(rows, report.errors))
+    Ok(answer(rows, report.errors, &permissions))
 }
 
 async fn find(session: Arc<Session>, _: Nothing) -> Outcome<Hanging> {
@@ -84,14 +104,19 @@ async fn find(session: Arc<Session>, _: Nothing) -> Outcome<Hanging> {
 async fn search(session: &Session) -> Outcome<Hanging> {
     let (admin, all) = (own_admin(session), Selection::default());
     let report = within(SURVEY_TIME_MAX, "coordinator", hanging::find(&admin, &all)).await?;
-    let rows = report.transactions.into_iter().map(|row| HangingTransaction {
+    let permissions = session.permissions().await?;
+    let rows = report.transactions.into_iter();
+    let rows = rows.filter(|row| permissions.allows(Read, Resource::Topic(&row.producer.topic)));
+    let rows = rows.map(|row| HangingTransaction {
         topic: row.producer.topic,
         partition: row.producer.partition,
         producer: Long(row.producer.producer_id),
-        id: row.transactional_id,
+        id: row
+            .transactional_id
+            .filter(|id| permissions.allows(Describe, Resource::TransactionalId(id))),
         start_offset: row.producer.start_offset.map(Long),
         silent_ms: since(row.producer.last_timestamp_ms),
         blocked_offsets: row.blocked_offsets,
     });
-    Ok(answer(rows, report.errors))
+    Ok(answer(rows, report.errors, &permissions))
 }

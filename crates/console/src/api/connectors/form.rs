@@ -7,6 +7,7 @@ use super::{Config, Info, ask, change, path};
 use crate::api::changes::outdated;
 use crate::calls::{Calls, Named, Nothing};
 use crate::failure::{Failure, Outcome};
+use crate::request::Request;
 use crate::services::{Kind, Link, segment};
 use crate::session::Session;
 use headwater_client::acl::Operation;
@@ -100,10 +101,11 @@ async fn check(session: Arc<Session>, mut draft: ConnectorDraft) -> Outcome<Conn
 }
 
 /// Stores the draft, unless its check has errors.
-async fn save(session: Arc<Session>, mut draft: ConnectorDraft) -> Outcome<ConnectorCheck> {
-    let connect = session.service(Kind::Connect, Operation::Alter).await?;
+async fn save(request: Arc<Request>, mut draft: ConnectorDraft) -> Outcome<ConnectorCheck> {
+    let connect = request.session().service(Kind::Connect, Operation::Alter).await?;
     let checked = complete(connect, &mut draft).await?;
     if !checked.errors.is_empty() {
+        request.note_rejection("failed: the settings have errors");
         return Ok(checked);
     }
     // A check may take long, and Connect has no conditional change.

@@ -1,7 +1,7 @@
 //! The connectors of a Connect cluster, through its REST API. Each setting passes `secrets` on its way to a page.
 
 mod form;
-mod secrets;
+pub(super) mod secrets;
 
 use crate::calls::{Calls, Named, Nothing};
 use crate::failure::Outcome;
@@ -88,6 +88,14 @@ impl Info {
     }
 }
 
+impl Status {
+    /// The connector's state, or `FAILED` if a task has failed.
+    fn state(&self) -> &str {
+        let has_failed = self.tasks.iter().any(|task| task.state == "FAILED");
+        if has_failed { "FAILED" } else { &self.connector.state }
+    }
+}
+
 #[derive(Serialize, TS)]
 struct ConnectorRow {
     name: String,
@@ -118,6 +126,14 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Vec<ConnectorRow>> {
     Ok(all(connect).await?.into_iter().map(row).collect())
 }
 
+/// The connectors that have failed, or that have a failed task.
+pub(super) async fn failed(session: &Session) -> Outcome<Vec<String>> {
+    let connect = session.service(Kind::Connect, Operation::Describe).await?;
+    let all: BTreeMap<String, Expanded> =
+        connect.call("GET", "/connectors?expand=status", None).await?;
+    Ok(all.into_iter().filter(|it| it.1.status.state() == "FAILED").map(|it| it.0).collect())
+}
+
 /// A connector's place in the flow of records.
 #[derive(Serialize, TS)]
 pub(super) struct ConnectorLinks {
@@ -138,10 +154,9 @@ pub(super) async fn links(session: &Session) -> Outcome<Vec<ConnectorLinks>> {
 
 async fn links_of(connect: &Link, name: String, connector: Expanded) -> ConnectorLinks {
     let Expanded { info, status } = connector;
-    let has_failed = status.tasks.iter().any(|task| task.state == "FAILED");
     ConnectorLinks {
         is_source: info.kind.as_deref() == Some("source"),
-        state: if has_failed { "FAILED".to_owned() } else { status.connector.state },
+        state: status.state().to_owned(),
         topics: topics(connect, &name, &info).await,
         group: group(&name, &info),
         name,

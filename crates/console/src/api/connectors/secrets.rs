@@ -8,7 +8,7 @@ use crate::services::Link;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-const MASK: &str = "[hidden]";
+pub(in crate::api) const MASK: &str = "[hidden]";
 /// The plugins of one connector whose tables are read. All settings of further plugins count as secrets.
 const PLUGINS_MAX: usize = 32;
 /// Error texts keep a shorter secret, because its removal would garble them.
@@ -26,7 +26,8 @@ pub(super) const SECRET_WORDS: &[&str] = &[
 /// A setting with such an end only says where a secret comes from.
 const PLAIN_ENDS: &[&str] = &[".source", ".class", ".provider", ".location"];
 /// These show even if the worker has no table for the connector's class.
-const PLAIN_NAMES: &[&str] = &["name", "connector.class", "tasks.max", "topics", "topics.regex"];
+const PLAIN_NAMES: &[&str] =
+    &["name", "connector.class", "task.class", "tasks.max", "topics", "topics.regex"];
 /// A word of a setting's name begins with one of these if the setting decides where secrets go, or how safely.
 #[rustfmt::skip]
 const ADDRESS_WORDS: &[&str] = &[
@@ -179,7 +180,12 @@ fn prefix_of(name: &str) -> Option<String> {
     }
 }
 
-pub(super) fn is_secret(name: &str) -> bool {
+/// Whether a setting may show without a look at its plugin's table.
+pub(in crate::api) fn is_surely_plain(name: &str, value: &str) -> bool {
+    PLAIN_NAMES.contains(&name) || prefix_of(name).is_some() || is_plain(value)
+}
+
+pub(in crate::api) fn is_secret(name: &str) -> bool {
     let name = name.to_lowercase();
     SECRET_WORDS.iter().any(|word| name.contains(word))
         && !PLAIN_ENDS.iter().any(|end| name.ends_with(end))

@@ -1,15 +1,16 @@
 //! Turns keys, values and headers into JSON, text or hex. Bytes that do not fit their format stay bytes, with a reason.
 
+use super::record::Record;
 use crate::failure::Failure;
 use crate::session::Session;
 use bytes::Bytes;
-use headwater_consumer::Record;
-use headwater_formats::framing::{KEY_HEADER, VALUE_HEADER};
+use headwater_formats::framing::{KEY_HEADER, SchemaId, VALUE_HEADER};
 use headwater_registry_client::{Framed, Part, RecordReader, RegistryError};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use ts_rs::TS;
@@ -123,16 +124,26 @@ impl Decoded<'_> {
 
 pub(super) struct Decoder {
     pub formats: RecordFormats,
+    session: Arc<Session>,
     reader: Option<RecordReader>,
+    /// The schemas that the registry was asked about for this user, with the reason if it has denied one.
+    checked: BTreeMap<SchemaId, Result<(), Fault>>,
     /// The reasons for ids that the registry does not know, by the bytes that name them.
     unknown: BTreeMap<Vec<u8>, String>,
     away: Option<(Instant, String)>,
 }
 
 impl Decoder {
-    pub fn new(session: &Session, formats: RecordFormats) -> Decoder {
+    pub fn new(session: &Arc<Session>, formats: RecordFormats) -> Decoder {
         let reader = session.registry.as_ref().map(|it| RecordReader::new(it, Part::Value));
-        Decoder { formats, reader, unknown: BTreeMap::new(), away: None }
+        Decoder {
+            formats,
+            session: Arc::clone(session),
+            reader,
+            checked: BTreeMap::new(),
+            unknown: BTreeMap::new(),
+            away: None,
+        }
     }
 
     pub async fn decode<'a>(&mut self, piece: Piece<'a>) -> Decoded<'a> {
@@ -178,12 +189,20 @@ impl Decoder {
         let error =
             match reader.open(Bytes::copy_from_slice(piece.bytes), piece.schema_header).await {
                 Ok(framed) => {
-                    return framed.ok_or_else(|| bad("The bytes do not begin with a schema's id"));
+                    let framed =
+                        framed.ok_or_else(|| bad("The bytes do not begin with a schema's id"))?;
+                    return self.permit(framed.id()).await.map(|()| framed);
                 }
                 Err(error) => error,
             };
         let reason = format!("The schema is not available: {error}");
-        if !matches!(error, RegistryError::Record(_) | RegistryError::Schema(_)) {
+        // A denial concerns one schema. The user may be allowed to read others.
+        if !matches!(
+            error,
+            RegistryError::Record(_)
+                | RegistryError::Schema(_)
+                | RegistryError::Refused { status: 403, .. }
+        ) {
             self.away = Some((Instant::now(), reason.clone()));
             return Err(Fault::Registry(reason));
         }
@@ -194,6 +213,25 @@ impl Decoder {
             self.unknown.insert(name.to_vec(), reason.clone());
         }
         Err(Fault::Record(reason))
+    }
+
+    async fn permit(&mut self, id: SchemaId) -> Result<(), Fault> {
+        if let Some(known) = self.checked.get(&id) {
+            return known.clone();
+        }
+        let outcome = self.session.may_read_schema(id).await.map_err(|failure| {
+            let reason = format!("The schema is not available: {}", failure.message);
+            if failure.status.is_client_error() {
+                Fault::Record(reason)
+            } else {
+                Fault::Registry(reason)
+            }
+        });
+        match &outcome {
+            Err(Fault::Registry(reason)) => self.away = Some((Instant::now(), reason.clone())),
+            _ => drop(self.checked.insert(id, outcome.clone())),
+        }
+        outcome
     }
 }
 

@@ -6,21 +6,24 @@ use super::decode::{Content, Decoder, Piece, to_hex};
 use super::filter::Filter;
 use super::pages::first;
 use super::query::RecordQuery;
+use super::record::Record;
 use super::scan::{Pace, Scan};
 use super::worker::{self, Length, Out};
-use crate::calls::{Caller, parse};
+use crate::calls::parse;
 use crate::failure::{Failure, Outcome};
+use crate::request::{Caller, Request};
 use crate::session::Session;
 use axum::body::Body;
 use axum::extract::Query;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, StreamExt};
-use headwater_consumer::Record;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::borrow::Cow;
+use std::sync::Arc;
 
+pub(super) const NAME: &str = "records/download";
 /// The reader hands its text on once it has so many bytes.
 const CHUNK_BYTES: usize = 64 << 10;
 /// The mark tells spreadsheets that the file is UTF-8.
@@ -43,10 +46,12 @@ enum Kind {
     Value,
 }
 
-pub(super) async fn download(
-    Caller(session): Caller,
-    Query(input): Query<Download>,
-) -> Outcome<Response> {
+pub(super) async fn download(caller: Caller, Query(input): Query<Download>) -> Outcome<Response> {
+    let request = Request::new(caller, NAME, input.query.as_bytes())?;
+    request.read(answer(&request, &input)).await
+}
+
+async fn answer(request: &Arc<Request>, input: &Download) -> Outcome<Response> {
     let (query, kind): (RecordQuery, _) = (parse(input.query.as_bytes())?, input.kind);
     let (media, ending) = match kind {
         Kind::Jsonl => ("application/x-ndjson", "jsonl"),
@@ -56,7 +61,7 @@ pub(super) async fn download(
     };
     let name =
         query.topic.replace(|it: char| !it.is_ascii_alphanumeric() && !"._-".contains(it), "_");
-    let work = async move |session: &Session, out: Out<Vec<u8>>| {
+    let work = async move |session: &Arc<Session>, out: Out<Vec<u8>>| {
         if matches!(kind, Kind::Jsonl | Kind::Csv) {
             return write_all(session, &query, kind, out).await;
         }
@@ -64,7 +69,8 @@ pub(super) async fn download(
         let bytes = if kind == Kind::Key { record.key() } else { record.value() };
         send_in_chunks(&out, bytes.unwrap_or_default()).await
     };
-    let mut chunks = worker::start(session, Length::Long, work).await?;
+    let chunks = worker::start(Arc::clone(request.session()), Length::Long, work).await?;
+    let mut chunks = Arc::clone(request).watch(chunks);
     // A failure at the start gets its own status.
     let first = chunks.next().await.transpose()?;
     let chunks = stream::iter(first.map(Ok)).chain(chunks);
@@ -80,7 +86,7 @@ pub(super) async fn download(
 }
 
 async fn write_all(
-    session: &Session,
+    session: &Arc<Session>,
     query: &RecordQuery,
     kind: Kind,
     out: Out<Vec<u8>>,

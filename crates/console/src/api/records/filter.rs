@@ -2,8 +2,8 @@
 
 use super::condition::Condition;
 use super::decode::{Content, Decoder, Piece, RecordFormat, from_hex, readable};
+use super::record::Record;
 use crate::failure::{Failure, Outcome};
-use headwater_consumer::Record;
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;

@@ -11,6 +11,7 @@ mod pager;
 mod pages;
 mod produce;
 mod query;
+pub(super) mod record;
 mod row;
 mod scan;
 mod worker;
@@ -21,7 +22,7 @@ pub(super) fn add(calls: &mut Calls) {
     calls.stream("records", pages::page);
     calls.stream("records/live", pages::live);
     calls.read("records/one", pages::one);
-    calls.route("records/download", axum::routing::get(download::download));
+    calls.route(download::NAME, axum::routing::get(download::download));
     calls.read("records/subjects", produce::subjects);
     calls.read("records/schema-id", produce::schema_id);
     calls.change("records/produce", produce::produce);

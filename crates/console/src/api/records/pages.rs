@@ -5,6 +5,7 @@ use super::filter::{Filter, RecordTally};
 use super::leaders::require_same;
 use super::pager::{Pager, Stretch};
 use super::query::{Ranges, RecordQuery, RecordStart, Span, cursor, size};
+use super::record::Record;
 use super::row::{IN_DETAIL, IN_LIST, RecordRow};
 use super::scan::{Pace, Scan};
 use super::worker::{self, Length, Out};
@@ -12,7 +13,6 @@ use crate::calls::Items;
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use futures_util::StreamExt;
-use headwater_consumer::Record;
 use headwater_types::TopicId;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -61,7 +61,7 @@ pub(super) struct RecordNews {
 
 pub(super) async fn page(session: Arc<Session>, query: RecordQuery) -> Outcome<Items<RecordPage>> {
     let length = if query.filter.is_some() { Length::Long } else { Length::Short };
-    worker::start(session, length, async move |session: &Session, out: Out<RecordPage>| {
+    worker::start(session, length, async move |session: &Arc<Session>, out: Out<RecordPage>| {
         let Span { id, online, offline } = query.span(session).await?;
         let mut reader = Reader::new(session, &query, id)?;
         let is_held_back = query.is_held_back(session, &online).await?;
@@ -98,48 +98,52 @@ pub(super) async fn page(session: Arc<Session>, query: RecordQuery) -> Outcome<I
 /// Each step is the newest page of the records that came since the step before. So a busy topic costs no more than a
 /// calm one.
 pub(super) async fn live(session: Arc<Session>, query: RecordQuery) -> Outcome<Items<RecordNews>> {
-    worker::start(session, Length::Long, async move |session: &Session, out: Out<RecordNews>| {
-        let opened_ms = jiff::Timestamp::now().as_millisecond();
-        let mut span = query.span(session).await?;
-        let (id, mut reader) = (span.id, Reader::new(session, &query, span.id)?);
-        // A partition that has had no leader since the start has no known end.
-        let mut ends: BTreeMap<_, _> = span.offline.keys().map(|at| (*at, None)).collect();
-        ends.extend(span.online.iter().map(|(at, log)| (*at, Some(log.end))));
-        let (mut rows, mut skipped) = (Vec::new(), 0);
-        loop {
-            let (tally, offline) = (reader.filter.tally(), reader.offline(&span.offline));
-            out.send(RecordNews { rows, skipped, tally, offline }).await?;
-            tokio::time::sleep(LIVE_PAUSE).await;
-            span = query.span(session).await?;
-            require_same(id, span.id)?;
-            reader.scan.offline.clear();
-            let mut new = Ranges::new();
-            for (at, log) in span.online {
-                let start = match ends.insert(at, Some(log.end)) {
-                    Some(Some(end)) => end,
-                    Some(None) => {
-                        query.first_since(session, at, opened_ms).await?.unwrap_or(log.end)
-                    }
-                    // Somebody has added the partition.
-                    None => log.start,
-                };
-                new.insert(at, start.max(log.start)..log.end);
+    worker::start(
+        session,
+        Length::Long,
+        async move |session: &Arc<Session>, out: Out<RecordNews>| {
+            let opened_ms = jiff::Timestamp::now().as_millisecond();
+            let mut span = query.span(session).await?;
+            let (id, mut reader) = (span.id, Reader::new(session, &query, span.id)?);
+            // A partition that has had no leader since the start has no known end.
+            let mut ends: BTreeMap<_, _> = span.offline.keys().map(|at| (*at, None)).collect();
+            ends.extend(span.online.iter().map(|(at, log)| (*at, Some(log.end))));
+            let (mut rows, mut skipped) = (Vec::new(), 0);
+            loop {
+                let (tally, offline) = (reader.filter.tally(), reader.offline(&span.offline));
+                out.send(RecordNews { rows, skipped, tally, offline }).await?;
+                tokio::time::sleep(LIVE_PAUSE).await;
+                span = query.span(session).await?;
+                require_same(id, span.id)?;
+                reader.scan.offline.clear();
+                let mut new = Ranges::new();
+                for (at, log) in span.online {
+                    let start = match ends.insert(at, Some(log.end)) {
+                        Some(Some(end)) => end,
+                        Some(None) => {
+                            query.first_since(session, at, opened_ms).await?.unwrap_or(log.end)
+                        }
+                        // Somebody has added the partition.
+                        None => log.start,
+                    };
+                    new.insert(at, start.max(log.start)..log.end);
+                }
+                let (mut pager, began) = (reader.pager(new, true, LIVE_ROWS), Instant::now());
+                while reader
+                    .round(&mut pager, &mut async |_: &Pager<RecordRow>, _: &Reader, _| Ok(()))
+                    .await?
+                    && (query.filter.is_none() || began.elapsed() < LIVE_STEP_MAX)
+                {}
+                (rows, skipped) = (pager.rows().cloned().collect(), size(&pager.left()));
             }
-            let (mut pager, began) = (reader.pager(new, true, LIVE_ROWS), Instant::now());
-            while reader
-                .round(&mut pager, &mut async |_: &Pager<RecordRow>, _: &Reader, _| Ok(()))
-                .await?
-                && (query.filter.is_none() || began.elapsed() < LIVE_STEP_MAX)
-            {}
-            (rows, skipped) = (pager.rows().cloned().collect(), size(&pager.left()));
-        }
-    })
+        },
+    )
     .await
 }
 
 /// The first record of a query's cursor, with more of its text.
 pub(super) async fn one(session: Arc<Session>, query: RecordQuery) -> Outcome<RecordRow> {
-    let work = async move |session: &Session, out: Out<RecordRow>| {
+    let work = async move |session: &Arc<Session>, out: Out<RecordRow>| {
         let record = first(session, &query).await?;
         let mut row =
             RecordRow::new(&record, &mut Decoder::new(session, query.formats), IN_DETAIL).await;
@@ -183,7 +187,7 @@ struct Reader {
 }
 
 impl Reader {
-    fn new(session: &Session, query: &RecordQuery, id: TopicId) -> Outcome<Reader> {
+    fn new(session: &Arc<Session>, query: &RecordQuery, id: TopicId) -> Outcome<Reader> {
         let (filter, has_filter) = (Filter::new(query.filter.as_ref())?, query.filter.is_some());
         let scan =
             Scan::new(session, query, id, if has_filter { Pace::Bulk } else { Pace::Glance });

@@ -2,11 +2,14 @@
 
 use super::decode::from_hex;
 use super::leaders::Leaders;
+use crate::api::internal_topics;
 use crate::calls::{Long, Named};
 use crate::failure::{Failure, Outcome};
+use crate::services::Kind;
 use crate::session::Session;
 use headwater_client::ErrorCode;
 use headwater_client::acl::Operation;
+use headwater_formats::framing::SchemaId;
 use headwater_producer::{Header, ProduceError, Producer, ProducerConfig, Record};
 use headwater_registry_client::{Deleted, RecordWriter, RegistryClient, RegistryError, Version};
 use serde::de::IgnoredAny;
@@ -59,6 +62,7 @@ pub(super) struct ProducedRecord {
 
 pub(super) async fn produce(session: Arc<Session>, input: NewRecord) -> Outcome<ProducedRecord> {
     Leaders::of(&session.admin, &input.topic, input.partition).await?;
+    internal_topics::refuse(&session, &input.topic, "headwater produce").await?;
     let key = encode(&session, "The key", input.key).await?;
     let value = encode(&session, "The value", input.value).await?;
     let mut headers = Vec::new();
@@ -105,6 +109,7 @@ async fn encode(
             from_hex(&text).ok_or_else(|| "must be pairs of hex digits".to_owned())
         }
         NewPayload::Schema { text, id, message } => {
+            session.may_read_schema(SchemaId::Id(id)).await?;
             let writer = RecordWriter::with_id(registry(session)?, id, message.as_deref()).await;
             let bytes = writer.map_err(registry_failure)?.encode_json(text.as_bytes());
             bytes.map_err(|error| format!("does not fit its schema: {error}"))
@@ -113,9 +118,13 @@ async fn encode(
     bytes.map(Some).map_err(|fault| Failure::bad(format!("{part} {fault}")))
 }
 
-/// The subjects to choose from for a topic. A user who may not look at the registry gets only the topic's own.
+/// The subjects to choose from for a topic. If the registry does not filter them, a user without `Describe` on the
+/// cluster gets only the topic's own.
 pub(super) async fn subjects(session: Arc<Session>, topic: Named) -> Outcome<Vec<String>> {
     Leaders::of(&session.admin, &topic.name, None).await?;
+    if let Some(registry) = session.enforcing(Kind::Registry).await? {
+        return registry.call("GET", "/subjects", None).await;
+    }
     let mut subjects =
         registry(&session)?.subjects("", Deleted::Hidden).await.map_err(registry_failure)?;
     if !session.may_on_cluster(Operation::Describe).await? {
@@ -155,7 +164,7 @@ fn refusal(error: ProduceError) -> Failure {
     let failure = match error.error_code() {
         Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed) => {
             return Failure::forbidden(&error)
-                .remedy("Ask an administrator for the right Write on the topic.");
+                .remedy("Ask an administrator for the permission WRITE on the topic.");
         }
         _ if error.is_unreachable() => Failure::unavailable(&error),
         _ => Failure::bad(&error),

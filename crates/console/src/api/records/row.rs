@@ -1,8 +1,8 @@
 //! A record as the page gets it. The server cuts long texts, so that no record can freeze the page.
 
 use super::decode::{Content, Decoder, Piece, RecordFormat, to_hex};
+use super::record::Record;
 use crate::calls::Long;
-use headwater_consumer::Record;
 use headwater_formats::framing::SchemaId;
 use serde::Serialize;
 use ts_rs::TS;

@@ -5,11 +5,12 @@
 
 use super::leaders::{LOOK_EVERY, Leaders, require_same};
 use super::query::{Ranges, RecordQuery, size};
+use super::record::Record;
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use headwater_client::{AdminClient, AdminError};
 use headwater_consumer::{
-    Consumer, ConsumerError, Isolation, OffsetReset, Record, Settings, StartAt, TopicPartition,
+    Consumer, ConsumerError, Isolation, OffsetReset, Settings, StartAt, TopicPartition,
 };
 use headwater_types::TopicId;
 use std::collections::BTreeSet;
@@ -126,7 +127,8 @@ impl Scan {
         let partition = batch.source().partition;
         let range = self.left.get(&partition).cloned().unwrap_or_default();
         self.note_position(partition);
-        Ok(Some(batch.into_iter().filter(|record| range.contains(&record.offset())).collect()))
+        let records = batch.into_iter().filter(|record| range.contains(&record.offset()));
+        Ok(Some(records.map(Record::new).collect()))
     }
 
     /// Reads no more of a partition.

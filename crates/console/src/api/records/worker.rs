@@ -45,7 +45,7 @@ impl<T> Out<T> {
 pub(super) async fn start<T: Send + 'static>(
     session: Arc<Session>,
     length: Length,
-    work: impl AsyncFnOnce(&Session, Out<T>) -> Outcome<()> + Send + 'static,
+    work: impl AsyncFnOnce(&Arc<Session>, Out<T>) -> Outcome<()> + Send + 'static,
 ) -> Outcome<Items<T>> {
     static SHORT: Semaphore = Semaphore::const_new(READINGS_MAX);
     static LONG: Semaphore = Semaphore::const_new(READINGS_MAX);
@@ -67,7 +67,7 @@ pub(super) async fn start<T: Send + 'static>(
         runtime.block_on(async {
             tokio::select! {
                 biased;
-                () = session.ended() => Err(Failure::unavailable("The login has ended")),
+                () = session.ended() => Err(Failure::login_ended()),
                 () = sender.closed() => Ok(()),
                 outcome = work(&session, out) => outcome,
             }

@@ -1,4 +1,4 @@
-//! The calls about users, their rights and their quotas.
+//! The calls about users, their ACLs and their quotas.
 
 mod acls;
 mod quotas;

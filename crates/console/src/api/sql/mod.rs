@@ -5,6 +5,7 @@ mod keys;
 mod rows;
 mod run;
 mod script;
+mod secrets;
 
 use crate::calls::{Calls, Nothing};
 use crate::failure::Outcome;
@@ -131,6 +132,14 @@ pub(super) async fn links(session: &Session) -> Outcome<Vec<QueryLinks>> {
     let with_group =
         |it: QueryLinks| QueryLinks { group: format!("{prefix}{service}query_{}", it.id), ..it };
     Ok(read_catalogue(sql).await?.queries.into_iter().map(with_group).collect())
+}
+
+/// The ids of the queries that have failed.
+pub(super) async fn failed(session: &Session) -> Outcome<Vec<String>> {
+    let answers =
+        ask(session.service(Kind::Sql, Operation::Describe).await?, "LIST QUERIES;").await?;
+    let failed = items(&answers, "/0/queries").iter().filter(|it| text(it, "/state") == "ERROR");
+    Ok(failed.map(|it| text(it, "/id")).collect())
 }
 
 /// The words that the editor colours and completes.

@@ -4,7 +4,7 @@
 
 use super::run::{Events, SqlEvent};
 use super::script::Step;
-use super::{SqlColumn, keys};
+use super::{SqlColumn, keys, secrets};
 use crate::failure::{Failure, Outcome};
 use crate::services::Link;
 use headwater_sql_syntax::{Column, Statement, Types, parse_columns};
@@ -133,8 +133,10 @@ pub(super) async fn query(
         _ => (true, None),
     };
     let batch = Batch { is_live, ..Batch::default() };
-    let mut reader =
-        Reader { events, batch, key, is_text: step.starts_with("PRINT"), last_error: None };
+    let topic =
+        if let Ok(Statement::Print { topic, .. }) = &step.parsed { topic.as_str() } else { "" };
+    let is_text = step.starts_with("PRINT");
+    let mut reader = Reader { events, batch, key, is_text, topic, last_error: None };
     let outcome = reader.read(sql, request).await;
     events.send(reader.batch.take()).await;
     outcome
@@ -146,6 +148,8 @@ struct Reader<'a> {
     key: Option<Vec<String>>,
     /// The answer of `PRINT` is lines of text.
     is_text: bool,
+    /// The topic of `PRINT`.
+    topic: &'a str,
     /// The error in the last line of text. An earlier line that looks like one belongs to a record.
     last_error: Option<String>,
 }
@@ -224,7 +228,8 @@ impl Reader<'_> {
         if self.is_text {
             let element = serde_json::from_str::<Element<'_>>(line).ok();
             self.last_error = element.and_then(|it| it.error_message).map(|it| it.message);
-            self.batch.add([Some(line.to_owned())].into_iter(), false);
+            let shown = secrets::masked_line(self.topic, line).unwrap_or_else(|| line.to_owned());
+            self.batch.add([Some(shown)].into_iter(), false);
             return Ok(());
         }
         let malformed = |error: &dyn Display| {

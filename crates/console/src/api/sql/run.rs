@@ -2,9 +2,10 @@
 
 use super::rows::{self, SqlRow};
 use super::script::{self, Effect, Step};
-use super::{SqlColumn, entities};
+use super::{SqlColumn, entities, secrets};
 use crate::calls::Items;
 use crate::failure::{Failure, Outcome};
+use crate::request::Request;
 use crate::services::{Kind, Link};
 use crate::session::Session;
 use axum::http::StatusCode;
@@ -74,10 +75,11 @@ impl Events {
     }
 }
 
-pub(super) async fn run(session: Arc<Session>, input: SqlScript) -> Outcome<Items<SqlEvent>> {
+pub(super) async fn run(request: Arc<Request>, input: SqlScript) -> Outcome<Items<SqlEvent>> {
+    let session = request.session();
     let only = |event| Ok(stream::iter([Ok(event)]).boxed());
-    let sql = session.service(Kind::Sql, Operation::Describe).await?.clone();
-    let steps = match script::read(&sql, &input.text).await {
+    let sql = session.service(Kind::Sql, Operation::Describe).await?;
+    let steps = match script::read(sql, &input.text).await {
         Ok(steps) => steps,
         Err(error) => return only(refused(error)),
     };
@@ -90,11 +92,10 @@ pub(super) async fn run(session: Arc<Session>, input: SqlScript) -> Outcome<Item
         .map(Step::effect)
         .max()
         .ok_or_else(|| Failure::bad("The editor has no statement"))?;
-    if effect > Effect::Looks {
-        session.service(Kind::Sql, Operation::Alter).await?;
-    }
+    let fallback = if effect > Effect::Looks { Operation::Alter } else { Operation::Describe };
+    let sql = session.service(Kind::Sql, fallback).await?.clone();
     if effect == Effect::Changes {
-        session.may_change("sql.run")?;
+        session.may_change()?;
     }
     let names = steps.iter().filter_map(Step::deletes).collect::<Vec<_>>().join(", ");
     if !names.is_empty() && input.confirmed.as_ref() != Some(&names) {
@@ -102,7 +103,7 @@ pub(super) async fn run(session: Arc<Session>, input: SqlScript) -> Outcome<Item
     }
     let (sender, mut receiver) = mpsc::channel(1);
     let settings = BTreeMap::from([("auto.offset.reset".to_owned(), input.from)]);
-    let work = Run { sql, events: Events(sender), settings, sequence: None }.all(steps);
+    let work = Run { sql, events: Events(sender), settings, sequence: None }.all(request, steps);
     let work = work.into_stream().filter_map(|()| async { None });
     Ok(stream::select(stream::poll_fn(move |context| receiver.poll_recv(context)), work).boxed())
 }
@@ -124,7 +125,7 @@ struct Run {
 }
 
 impl Run {
-    async fn all(mut self, steps: Vec<Step>) {
+    async fn all(mut self, request: Arc<Request>, steps: Vec<Step>) {
         for step in steps {
             // A connector's settings may hold secrets.
             let end = step.text.find('(').filter(|_| !step.starts_with("SELECT"));
@@ -133,7 +134,12 @@ impl Run {
             let words =
                 words.collect::<Vec<_>>().join(" ").chars().take(HEADING_CHARS_MAX).collect();
             self.events.send(SqlEvent::Started { line: step.start.line, words }).await;
-            let last = match self.one(&step).await {
+            let work = self.one(request.session(), &step);
+            let outcome = match step.effect() {
+                Effect::Changes => request.change_of(&step.without_values(), work).await,
+                _ => work.await,
+            };
+            let last = match outcome {
                 Ok(()) => continue,
                 Err(it) if it.status == StatusCode::BAD_REQUEST => {
                     Ok(refused(step.place(&it.message)))
@@ -144,7 +150,10 @@ impl Run {
         }
     }
 
-    async fn one(&mut self, step: &Step) -> Outcome<()> {
+    async fn one(&mut self, session: &Session, step: &Step) -> Outcome<()> {
+        if let Ok(Statement::Query(query)) = &step.parsed {
+            secrets::check(session, &self.sql, query).await?;
+        }
         let request = json!({
             "ksql": step.text,
             "streamsProperties": self.settings,

@@ -1,4 +1,4 @@
-//! Reads a whole script before any of it runs: the right that each statement needs, and the names that it deletes.
+//! Reads a whole script before any of it runs: the permission that each statement needs, and the names that it deletes.
 
 use super::ask;
 use crate::services::Link;
@@ -8,6 +8,8 @@ use headwater_sql_syntax::{
 use std::collections::BTreeMap;
 
 const STATEMENTS_MAX: usize = 200;
+/// The words of a statement in the audit log. `CREATE OR REPLACE SOURCE STREAM IF NOT EXISTS name` has so many.
+const LOGGED_WORDS_MAX: usize = 9;
 const SCRIPT_BYTES_MAX: usize = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,6 +84,14 @@ impl Step {
             .split(|c: char| !c.is_ascii_alphabetic())
             .next()
             .is_some_and(|it| it.eq_ignore_ascii_case(word))
+    }
+
+    /// The beginning of the statement, for the audit log. It ends before any value or comment, because those may be secrets.
+    pub fn without_values(&self) -> String {
+        let marks =
+            ["(", "'", "=", ";", "--", "/*"].into_iter().filter_map(|it| self.text.find(it));
+        let start = self.text.get(..marks.min().unwrap_or(0)).unwrap_or_default();
+        start.split_whitespace().take(LOGGED_WORDS_MAX).collect::<Vec<_>>().join(" ")
     }
 
     /// A statement that does not parse counts as a change.

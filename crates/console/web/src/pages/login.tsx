@@ -1,10 +1,20 @@
 // The login with Kafka credentials.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { type Failed, call, failed, reload } from "../api";
+import { Failed, call, failed, reload } from "../api";
 import logo from "../logo.svg";
 import { Field } from "../ui/fields";
 import { Problem } from "../ui/states";
+
+/** A login holds in one console only. Without this check the form would come back and give no reason. */
+async function logIn(user: string, password: string): Promise<void> {
+  await call("session.login", { user, password });
+  await call("about", {}).catch((error) => {
+    if (failed(error).status !== 401) return;
+    const remedy = "Allow cookies. Behind a load balancer, turn sticky sessions on.";
+    throw new Failed("The password is right, but the next request reached a console that does not know the login.", remedy);
+  });
+}
 
 export function Login(): JSX.Element {
   const [user, setUser] = useState("");
@@ -14,7 +24,7 @@ export function Login(): JSX.Element {
   const send = async (event: Event): Promise<void> => {
     event.preventDefault();
     setBusy(true);
-    await call("session.login", { user, password }).then(reload, (error) => setError(failed(error)));
+    await logIn(user, password).then(reload, (error) => setError(failed(error)));
     setBusy(false);
   };
   return (

@@ -7,8 +7,8 @@ mod usage;
 
 use super::decode::{Content, Decoded, Decoder, Piece, RecordFormat, to_hex};
 use super::filter::Verdict;
+use super::record::Record;
 use crate::failure::Outcome;
-use headwater_consumer::Record;
 use headwater_formats::Value;
 use headwater_sql_syntax::{SqlError, SqlType};
 use plan::{Plan, Root, Shape, Slot};

@@ -1,0 +1,161 @@
+//! The console beside the services: the user as whom it calls them, their topics, and their health.
+
+use crate::support::*;
+use serde_json::{Value, json};
+
+#[tokio::test]
+async fn only_a_service_that_applies_the_users_acls_needs_no_permission_on_the_cluster() {
+    let site = Site::with_acls();
+    site.allow(&[("alice", "READ topic orders")]).await;
+    let (login, node) = (site.kafka_login(), "broker:broker-secret");
+    let own = site.own_services(&login).await;
+    let unchecked = site.own_services(&format!("{login} authorization.enabled=false")).await;
+    let fixed = |login| {
+        format!(
+            "{own} sql.basic.auth.user.info={login} schema.registry.basic.auth.user.info={login}"
+        )
+    };
+    let (select, subject) = (script("SELECT * FROM orders;"), json!({"name": "orders-value"}));
+
+    for alice in [
+        site.console_with_form(&own).await.log_in("alice").await,
+        site.console_with_form(&fixed(node)).await.log_in("alice").await,
+        site.console_as_node(&format!("{login} {}", fixed(node))).await.of("alice"),
+    ] {
+        assert!(alice.ok("sql.run", select.clone()).await.contains("User:alice"));
+        assert!(alice.ok("schemas.subject", subject.clone()).await.contains(r#""versions":[1]"#));
+        let (status, text) = alice.call("schemas.subject", json!({"name": "hr-value"})).await;
+        assert!(status == 403 && text.contains("DESCRIBE on the topic hr"), "{text}");
+    }
+    let without_login = site.own_services("").await;
+    for services in [fixed("bob:bob-secret"), unchecked, without_login, foreign_services().await] {
+        let console = site.console_with_form(&services).await;
+        for (name, input) in [("sql.run", &select), ("schemas.subject", &subject)] {
+            let (status, text) = console.log_in("alice").await.call(name, input.clone()).await;
+            assert!(
+                status == 403 && text.contains("DESCRIBE on the cluster"),
+                "{services}: {text}"
+            );
+        }
+        assert!(
+            console.log_in("broker").await.ok("sql.run", select.clone()).await.contains("User:")
+        );
+    }
+}
+
+#[tokio::test]
+async fn no_way_to_records_shows_a_secret() {
+    let site = Site::start("");
+    let task = r#"{"properties":{"task.class":"FeedTask","pin":"not-for-viewers"}}"#;
+    let status = r#"{"state":"FAILED","trace":"not-for-viewers","worker_id":"w","generation":1}"#;
+    let session = r#"{"key":"not-for-viewers","algorithm":"HmacSHA256"}"#;
+    let ordinary = r#"{"properties": {"pin": "of an application"}}"#;
+    let records = [
+        ("connector-feed", CONNECTOR),
+        ("task-feed-0", task),
+        ("status-task-feed-0", status),
+        ("session-key", session),
+        ("task-7", ordinary),
+    ];
+    site.fill("any-name", &records).await;
+    let commands = "_confluent-ksql-default__command_topic";
+    let command = r#"{"statement":"x","streamsProperties":{"sasl.jaas.config":"not-for-viewers"}}"#;
+    site.fill(commands, &[("stream/S/create", command)]).await;
+    let console =
+        site.console_as_node(&format!("read.only=true {}", foreign_services().await)).await;
+
+    let ways = [
+        "records",
+        "records/one",
+        "records/download?jsonl",
+        "records/download?csv",
+        "records/download?value",
+    ];
+    for (topic, way) in ["any-name", commands].into_iter().flat_map(|it| ways.map(|way| (it, way)))
+    {
+        let text = console.ok(way, records_of(topic)).await;
+        assert!(text.contains("[hidden]") && !text.contains("not-for-viewers"), "{way}: {text}");
+    }
+    let all = console.ok("records/download?jsonl", records_of("any-name")).await;
+    assert!(["Feed", "${env:KEY}", ordinary].iter().all(|it| all.contains(it)), "{all}");
+    for (filter, count) in [
+        (json!({"text": "not-for"}), 0),
+        (json!({"sql": "properties->pin LIKE 'not%'"}), 0),
+        (json!({"sql": "properties->pin LIKE 'of%'"}), 1),
+    ] {
+        let mut query = records_of("any-name");
+        query["filter"] = filter;
+        assert_eq!(console.ok("records/download?jsonl", query).await.lines().count(), count);
+    }
+    let printed = console.ok("sql.run", script("PRINT 'any-name';")).await;
+    assert!(printed.contains("[hidden]") && !printed.contains("not-for-viewers"), "{printed}");
+    let selected = console.ok("sql.run", script("SELECT * FROM `connect-configs`;")).await;
+    assert!(
+        selected.contains("holds a service's secrets") && !selected.contains("User:"),
+        "{selected}"
+    );
+}
+
+#[tokio::test]
+async fn the_services_topics_are_guarded_and_changes_are_logged() {
+    let site = Site::start("");
+    let console =
+        site.console_as_node(&format!("service.topics=ours {}", foreign_services().await)).await;
+    for topic in ["_schemas", "connect-offsets", "_headwater-sql-default__catalog", "ours", "plain"]
+    {
+        site.fill(topic, &[]).await;
+        let shorter = json!({"owner": {"topic": topic}, "name": "retention.ms", "was": "604800000", "value": "1"});
+        for (name, input) in [
+            ("records/produce", json!({"topic": topic, "headers": []})),
+            ("settings.alter", shorter),
+            ("topics.grow", json!({"name": topic, "total": 2})),
+            ("topics.delete", json!({"name": topic})),
+        ] {
+            let (status, text) = console.call(name, input).await;
+            let is_guarded = status == 400 && text.contains("A service keeps its state");
+            assert!(
+                if topic == "plain" { status == 200 } else { is_guarded },
+                "{name} {topic}: {text}"
+            );
+        }
+    }
+    assert_eq!(
+        audit_lines(r#""delete a topic" object="topic ours" outcome="failed with 400""#).len(),
+        1
+    );
+
+    console
+        .ok("sql.run", script("CREATE SOURCE CONNECTOR logged WITH ('pin' = 'not-for-logs');"))
+        .await;
+    let expected = r#"principal="User:ANONYMOUS" address=127.0.0.1 action="run a statement" object="CREATE SOURCE CONNECTOR logged WITH" outcome="succeeded""#;
+    assert_eq!(audit_lines("CONNECTOR logged"), [expected]);
+}
+
+#[tokio::test]
+async fn the_cluster_is_not_healthy_while_a_service_has_a_fault() {
+    let site = Site::start("");
+    let warnings = async |services: &str| {
+        let console = site.console_as_node(services).await;
+        console.ok("topics.list", json!({})).await;
+        let health: Value =
+            serde_json::from_str(&console.ok("cluster.health", json!({})).await).unwrap();
+        let findings =
+            health["findings"].as_array().unwrap().iter().filter(|it| it["severity"] != "advice");
+        let warnings: Vec<_> = findings.map(|it| json!([it["kind"], it["subjects"]])).collect();
+        assert_eq!(health["is_ok"], warnings.is_empty());
+        Value::from(warnings)
+    };
+    assert_eq!(warnings("").await, json!([]));
+    assert_eq!(
+        warnings(&foreign_services().await).await,
+        json!([["connector_failed", ["feed"]], ["query_failed", ["CTAS_1"]]])
+    );
+    // The port is taken, but nothing listens on it.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let down = format!("http://{}", socket.local_addr().unwrap());
+    assert_eq!(
+        warnings(&format!("schema.registry.url={down}")).await,
+        json!([["service_not_ready", [down]]])
+    );
+}
