@@ -12,6 +12,8 @@ pub(super) const TARGET: &str = "headwater_audit";
 /// Callers without any permission must not be able to fill the disk.
 const DENIALS_IN_WINDOW_MAX: u32 = 1000;
 const WINDOW: Duration = Duration::from_secs(60);
+/// A caller chooses the names in an object.
+const OBJECT_CHARS_MAX: usize = 1000;
 
 /// The start of the window, and the denials of all services since then.
 static DENIALS: Mutex<Option<(Instant, u32)>> = Mutex::new(None);
@@ -26,6 +28,11 @@ pub(super) fn has_room_for_denial() -> bool {
         tracing::warn!(target: TARGET, "only headwater_http_requests_total counts the further denials of this minute");
     }
     *count <= DENIALS_IN_WINDOW_MAX
+}
+
+pub(super) fn shortened(object: &str) -> &str {
+    let end = object.char_indices().nth(OBJECT_CHARS_MAX);
+    end.and_then(|(end, _)| object.get(..end)).unwrap_or(object)
 }
 
 /// The line leaves out the user's name, because that may be a password in the wrong field.
@@ -50,6 +57,10 @@ impl Entry {
     pub fn write(self, status: StatusCode) {
         // `Permissions::need` has logged its denial.
         if status == StatusCode::FORBIDDEN && self.permissions.was_denied() {
+            return;
+        }
+        // A handler may reject a request before it checks a permission.
+        if self.route.is_change && status.is_client_error() && !has_room_for_denial() {
             return;
         }
         let object = self.permissions.first_needed().unwrap_or(&self.path);

@@ -4,8 +4,11 @@
 
 use super::{Denial, Permissions};
 use crate::settings::{Given, HttpSettings, SettingsError};
-use headwater_client::admin::{ConfigResource, DescribeCluster, DescribeConfigs};
-use headwater_client::{AdminClient, AdminError, CallError, ErrorCode, SendError};
+use headwater_client::admin::{ConfigResource, DescribeAcls, DescribeCluster, DescribeConfigs};
+use headwater_client::{
+    AdminClient, AdminError, BrokerId, CallError, Destination, ErrorCode, MetadataRequestFor,
+    Operation, SendError,
+};
 use headwater_security::Principal;
 use headwater_security::acl::{Acl, AclFilter, Acls, Fields, Permission, Policy, WILDCARD};
 use std::collections::BTreeMap;
@@ -32,9 +35,11 @@ const FRESH_AGE_MAX: Duration = Duration::from_secs(3);
 const STALE_AGE_MAX: Duration = Duration::from_secs(60);
 const WAIT_MAX: Duration = Duration::from_secs(2);
 const READ_TIME_MAX: Duration = Duration::from_secs(10);
+/// After this time a read also asks other brokers.
+const BROKER_WAIT: Duration = Duration::from_secs(1);
 /// The policy changes only when brokers restart.
 const POLICY_AGE_MAX: Duration = Duration::from_secs(30);
-/// This many brokers are asked for the policy at once, because some may be down.
+/// A read asks up to this many brokers, because some may be down.
 const BROKERS_ASKED_MAX: usize = 3;
 
 type Settings = BTreeMap<String, String>;
@@ -187,7 +192,12 @@ impl Inner {
     }
 
     async fn read(&self) -> Result<Option<Arc<Rules>>, String> {
-        let listed = match self.admin.describe_acls(AclFilter::default()).await {
+        let listed = tokio::select! {
+            biased;
+            listed = self.admin.describe_acls(AclFilter::default()) => listed,
+            Some(listed) = self.acls_of_another_broker() => Ok(listed),
+        };
+        let listed = match listed {
             Ok(listed) => listed,
             Err(AdminError::Call(CallError::Send { cause: SendError::Unsupported(_), .. })) => {
                 return Ok(None);
@@ -196,6 +206,10 @@ impl Inner {
                 return Ok(None);
             }
             Err(error) if is_denied(&error) => {
+                // The cluster has an authorizer by now, so the service must not stay open.
+                self.state.send_modify(|state| {
+                    state.known.take_if(|(_, rules)| rules.is_none());
+                });
                 return Err(format!(
                     "its own user needs DESCRIBE on the cluster to read the ACLs. Add that ACL, or set \
                      {ENABLED}=false to let every caller use this service's own permissions"
@@ -215,13 +229,32 @@ impl Inner {
         Ok(Some(Arc::new(Rules { policy, acls })))
     }
 
+    /// The admin client asks only the broker that it takes for the controller. If that machine has died without closing
+    /// its connections, the client would wait for longer than a read may take.
+    async fn acls_of_another_broker(&self) -> Option<Vec<Acl>> {
+        tokio::time::sleep(BROKER_WAIT).await;
+        let (client, call) = (self.admin.client(), DescribeAcls::from(AclFilter::default()));
+        let (cluster, request) = (client.cluster(), call.request(&[()], 0).ok()?);
+        let mut others: Vec<BrokerId> = cluster.brokers().map(|broker| broker.id).collect();
+        others.retain(|id| Some(*id) != cluster.controller());
+        for id in others.into_iter().take(BROKERS_ASKED_MAX) {
+            let broker = Destination::Broker(id);
+            if let Ok(Ok(response)) = timeout(WAIT_MAX, client.call(&broker, &request)).await {
+                // New metadata leads the next read to a live broker.
+                drop(timeout(BROKER_WAIT, client.refresh(&MetadataRequestFor::NoTopics)).await);
+                return call.answered(&[()], response, 0).pop()?.1.ok();
+            }
+        }
+        None
+    }
+
     /// The brokers' policy. If they do not answer in time, the last one stays.
     async fn of_brokers(&self) -> Result<Settings, String> {
         let last = self.state.borrow().of_brokers.clone();
         let settings = match last {
             Some((at, last)) if at.elapsed() < POLICY_AGE_MAX => return Ok(last),
             Some((_, last)) => {
-                let read = timeout(WAIT_MAX / 2, self.ask_brokers()).await;
+                let read = timeout(BROKER_WAIT, self.ask_brokers()).await;
                 read.ok().and_then(Result::ok).unwrap_or(last)
             }
             None => self.ask_brokers().await?,

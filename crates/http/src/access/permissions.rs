@@ -58,9 +58,11 @@ impl fmt::Display for Resource<'_> {
 
 /// The subject without its context, and without its last hyphen and what follows. That fits `TOPIC-key`, `TOPIC-value`
 /// and `TOPIC-RECORD`, because a record's name has no hyphen. Any other subject counts as a topic of its own name.
-pub fn topic_of_subject(subject: &str) -> &str {
-    let in_context = subject.strip_prefix(":.").and_then(|rest| rest.split_once(':'));
-    let subject = in_context.map_or(subject, |(_, subject)| subject);
+pub fn topic_of_subject(mut subject: &str) -> &str {
+    // The registry reads `:.::.b:x` as `:.b:x`, and `:.b` as `:.b:`. All spellings of a subject must give one topic.
+    while let Some(rest) = subject.strip_prefix(":.") {
+        subject = rest.split_once(':').map_or("", |(_, name)| name);
+    }
     subject.rsplit_once('-').map_or(subject, |(topic, _)| topic)
 }
 
@@ -217,6 +219,7 @@ impl Permissions {
     pub(super) fn log(&self, is_notable: bool, action: &str, object: &str, outcome: &str) {
         let (service, principal) = (self.service, self.principal.as_str());
         let address = self.address.map(tracing::field::display);
+        let object = audit::shortened(object);
         if is_notable {
             tracing::info!(target: TARGET, service, principal, address, action, object, outcome, "request");
         } else {
@@ -248,6 +251,10 @@ mod tests {
             ("orders-com.example.Order", "orders"),
             (":.eu-west:orders-value", "orders"),
             (":.eu-west:orders", "orders"),
+            (":.::.b:orders-value", "orders"),
+            (":.::.::.b:orders-value", "orders"),
+            (":.eu-west", ""),
+            (":a:orders-value", ":a:orders"),
             ("com.example.Order", "com.example.Order"),
         ] {
             assert_eq!(topic_of_subject(subject), topic);

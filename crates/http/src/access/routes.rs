@@ -136,6 +136,10 @@ pub(super) fn find(
     method: &Method,
     path: &str,
 ) -> Result<(&'static Route, String), Miss> {
+    // A router may see an empty parameter and a slash in this, and so arrive at another route.
+    if path.ends_with("//") {
+        return Err(Miss::Path);
+    }
     let method = if method == Method::HEAD { "GET" } else { method.as_str() };
     let best = |segments: &[Cow<'_, str>]| {
         let fitting = routes.iter().filter_map(|route| Some((route.rank(segments)?, route)));
@@ -197,6 +201,7 @@ mod tests {
             (Method::GET, "/t/%61ll", Err(Miss::Path)),
             (Method::GET, "/t/%ff", Err(Miss::Path)),
             (Method::GET, "//t/a", Err(Miss::Path)),
+            (Method::GET, "/t/all//", Err(Miss::Path)),
             (Method::GET, "/g/a", Err(Miss::Path)),
             (Method::DELETE, "/t/a", Err(Miss::Method)),
         ] {

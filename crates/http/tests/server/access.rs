@@ -6,12 +6,12 @@ use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
 use axum::{Extension, Router};
 use base64::Engine;
 use base64::prelude::BASE64_URL_SAFE_NO_PAD;
-use headwater_broker::testing::{TestBroker, TestSecurity};
+use headwater_broker::testing::{TestBroker, TestCluster, TestSecurity};
 use headwater_client::http::Call;
 use headwater_client::{AdminClient, Security};
 use headwater_http::internal::{Authorizer, Need, ON_BEHALF_OF, Operation, Route, on_behalf_of};
 use headwater_http::testing::{basic, check_routes, route_users};
-use headwater_http::{Forwarder, Principal, Server, Service};
+use headwater_http::{Forwarder, HttpSettings, Principal, Server, Service};
 use headwater_security::acl::{Acl, AclFilter, Resource, ResourceType};
 use headwater_security::issue::Authority;
 use headwater_security::sasl::ScramHash;
@@ -154,6 +154,40 @@ async fn a_cluster_without_acls_allows_everything_also_while_it_is_down() {
 }
 
 #[tokio::test]
+async fn a_service_closes_when_its_cluster_gets_acls_that_it_may_not_read() {
+    let mut site = Site::start(&[]);
+    let authorizer = Authorizer::new("test", site.admin("nobody"), &HttpSettings::loopback());
+    let alice = Principal::user("alice");
+    eventually(async || authorizer.permissions(&alice).await.is_ok()).await;
+    site.broker.set(ACLS.0, ACLS.1);
+    site.broker.restart();
+    eventually(async || authorizer.permissions(&alice).await.is_err()).await;
+}
+
+#[tokio::test]
+async fn the_acls_are_read_while_one_of_three_brokers_hangs() {
+    let mut cluster = TestCluster::start_with(3, [ACLS, ("super.users", "User:ANONYMOUS")]);
+    // The client itself never gives the broker up.
+    let admin = AdminClient::from_properties([
+        ("bootstrap.servers", cluster.bootstrap().as_str()),
+        ("request.timeout.ms", "600000"),
+    ]);
+    let admin = admin.unwrap();
+    assert!(admin.create_acls(vec![reads_orders("User:alice")]).await[0].is_ok());
+    admin.describe_acls(AclFilter::default()).await.unwrap();
+    let asked = usize::try_from(admin.client().cluster().controller().unwrap().0).unwrap();
+    cluster.broker(asked).pause();
+    let authorizer = Authorizer::new("test", admin, &HttpSettings::loopback());
+    let orders = headwater_http::internal::Resource::Topic("orders");
+    eventually(async || {
+        let permissions = authorizer.permissions(&Principal::user("alice")).await;
+        permissions.is_ok_and(|it| it.is_enforced() && it.allows(Operation::Read, orders))
+    })
+    .await;
+    cluster.broker(asked).resume();
+}
+
+#[tokio::test]
 async fn a_token_that_the_broker_accepts_is_a_login() {
     let encode = |bytes: &[u8]| BASE64_URL_SAFE_NO_PAD.encode(bytes);
     let keys = [1, 2].map(|seed| Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap());
@@ -233,7 +267,9 @@ async fn the_audit_log_names_user_action_object_and_outcome() {
             (format!("{url}/subjects/a%0Ab-value"), vec![("authorization", login)]);
         send(Call { method: "POST", headers, ..Call::get(&url) }).await;
     }
+    assert_eq!(get(&url, &format!("/topics/{}", "x".repeat(2000)), &user("nobody")).await.0, 403);
     let log = std::fs::read_to_string(log.path()).unwrap();
+    assert!(log.contains(&"x".repeat(900)) && !log.contains(&"x".repeat(1000)));
     let lines: Vec<_> = log.lines().filter(|line| line.contains("b-value")).collect();
     let expected = [("broker", "succeeded"), ("nobody", "denied: lacks WRITE")];
     assert_eq!(lines.len(), expected.len(), "{lines:?}");
