@@ -9,7 +9,6 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use headwater_http::internal::Permissions;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -40,10 +39,8 @@ impl FromRequest<Arc<Shared>> for Call {
         let body = axum::body::to_bytes(body, usize::MAX).await;
         let body = body.map_err(|error| Refusal::new(400, error))?;
         let body = if body.starts_with(BOM) { body.slice(BOM.len()..) } else { body };
-        let permissions = head.extensions.remove::<Permissions>();
-        let permissions =
-            permissions.ok_or_else(|| Refusal::new(500, "The request has no caller"))?;
-        let caller = Caller::new(shared, permissions);
+        let caller = Caller::of(shared, &mut head);
+        let caller = caller.ok_or_else(|| Refusal::new(500, "The request has no caller"))?;
         let call = Self { shared: Arc::clone(shared), caller, head, body, params };
         match call.param("cluster") {
             Some(id) if id != shared.cluster_id => {

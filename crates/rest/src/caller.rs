@@ -1,12 +1,15 @@
 //! The caller of a request. The proxy has its own login at the brokers and the registry, so it checks the caller's ACLs.
 
 use crate::limits::PERMISSIONS_AGE_MAX;
-use crate::refusal::Outcome;
+use crate::refusal::{Outcome, Refusal, code};
 use crate::server::Shared;
-use headwater_http::internal::{Operation, Permissions, Resource};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, header};
+use headwater_http::internal::{Operation, PeerAddress, Permissions, Resource};
 use headwater_registry_client::formats::framing::SchemaId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -14,24 +17,42 @@ use tokio::time::Instant;
 pub(crate) struct Caller {
     pub shared: Arc<Shared>,
     permissions: Permissions,
-    /// From this time on, [`Caller::renew`] asks the authorizer.
+    address: IpAddr,
+    /// The request's header `Authorization`.
+    login: Option<HeaderValue>,
+    /// From this time on, [`Caller::renew`] checks the login and reads the permissions again.
     pub expiry: Instant,
     /// The decisions on schemas, so that a denial does not cost a call to the registry for each record.
     pub schemas: Mutex<BTreeMap<SchemaId, Outcome<()>>>,
 }
 
 impl Caller {
-    pub fn new(shared: &Arc<Shared>, permissions: Permissions) -> Self {
-        let expiry = Instant::now() + PERMISSIONS_AGE_MAX;
-        Self { shared: Arc::clone(shared), permissions, expiry, schemas: Mutex::default() }
+    /// `None` if the server has not checked the request.
+    pub fn of(shared: &Arc<Shared>, head: &mut Parts) -> Option<Self> {
+        Some(Self {
+            shared: Arc::clone(shared),
+            permissions: head.extensions.remove::<Permissions>()?,
+            address: head.extensions.get::<PeerAddress>()?.0,
+            login: head.headers.get(header::AUTHORIZATION).cloned(),
+            expiry: Instant::now() + PERMISSIONS_AGE_MAX,
+            schemas: Mutex::default(),
+        })
     }
 
     /// A long request calls this before each step, and then checks its permissions again.
     pub async fn renew(&mut self, action: &'static str) -> Outcome<()> {
-        if Instant::now() >= self.expiry {
-            let permissions = self.shared.authorizer.permissions(self.principal()).await?;
-            *self = Self::new(&self.shared, permissions.doing(action));
+        if Instant::now() < self.expiry {
+            return Ok(());
         }
+        let login = HeaderMap::from_iter(self.login.clone().map(|it| (header::AUTHORIZATION, it)));
+        if !self.shared.config.http.still_admits(&login).await {
+            let message = "The password or token is no longer valid, or no broker can check it";
+            return Err(Refusal::new(code::UNAUTHENTICATED, message));
+        }
+        let permissions = self.shared.authorizer.permissions(self.principal()).await?;
+        self.permissions = permissions.at(self.address).doing(action);
+        self.expiry = Instant::now() + PERMISSIONS_AGE_MAX;
+        self.schemas.get_mut().clear();
         Ok(())
     }
 

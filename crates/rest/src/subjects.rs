@@ -32,10 +32,6 @@ impl Caller {
         if !self.is_enforced() {
             return Ok(());
         }
-        // The registry would drop the first context, and arrive at the subject of another topic.
-        if subject.starts_with(":.::.") {
-            return Err(Refusal::new(422, "a subject may name only one context"));
-        }
         if let Some(config) = self.shared.registry()?.config(Some(subject)).await?
             && let Some(Value::String(alias)) = config.others.get("alias")
             && !alias.is_empty()
@@ -80,7 +76,7 @@ impl Caller {
     fn decide(&self, id: SchemaId, subjects: &Subjects) -> Outcome<()> {
         if !self.has_subject_in(subjects) {
             // The denial names no subject, because that would reveal the name of a topic.
-            self.audit("use a schema", &format!("schema {id}"), "denied: lacks DESCRIBE");
+            self.audit_denial("use a schema", &format!("schema {id}"), "lacks DESCRIBE");
             let message = format!(
                 "{} lacks the permission DESCRIBE on a subject that holds the schema {id}. Add that ACL for \
                  the subject's topic, or set {AUTHORIZATION_ENABLED}=false",

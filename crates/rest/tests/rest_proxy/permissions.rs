@@ -62,6 +62,9 @@ async fn lists_show_only_the_callers_topics_and_groups() {
     ] {
         site.denies("GET", path, Null, "DESCRIBE on the topic secret").await;
     }
+    // The router would take this for one config, which only the server checks.
+    let (_, answer) = site.json("GET", "~/topics/secret/configs//", Null).await;
+    assert_eq!(answer["message"], "HTTP 404 Not Found");
     let operations = json!(["READ", "DESCRIBE"]);
     let one = site.get("~/topics/t?include_authorized_operations=true").await;
     assert_eq!(one["authorized_operations"], operations);
@@ -141,6 +144,34 @@ async fn a_removed_acl_ends_both_kinds_of_streams() {
     };
     tokio::time::timeout(PATIENCE, reading).await.unwrap();
     assert!(text.lines().last().unwrap().contains(r#""error_code":40301"#), "{text}");
+}
+
+#[tokio::test]
+async fn a_deleted_users_stream_ends() {
+    let users = format!("{}/rest-{}-deleted", env!("CARGO_TARGET_TMPDIR"), std::process::id());
+    std::fs::write(&users, "eve: eve\nbob: bob").unwrap();
+    let site = Secured::start(&[
+        ("authentication.users.file", &users),
+        ("authorization.enabled", "false"),
+    ])
+    .await;
+    let login = format!("authorization: {}", basic("eve", "eve"));
+    let path = format!("{}/topics/t/records", site.v3);
+    let mut post = OpenPost::begin(&site.proxy.url(), &path, &[&login]).await;
+    let mut report = async || {
+        post.write(r#"{"value": {"type": "JSON", "data": 1}}"#).await;
+        post.read_until("}\r\n").await
+    };
+    assert!(report().await.contains(r#""error_code":200"#));
+    std::fs::write(&users, "bob: bob").unwrap();
+    let mut ticks = tokio::time::interval(PATIENCE / 1000);
+    let ended = async {
+        while !report().await.contains(r#""error_code":40101"#) {
+            ticks.tick().await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, ended).await.unwrap();
+    std::fs::remove_file(users).unwrap();
 }
 
 #[tokio::test]

@@ -63,6 +63,11 @@ async fn a_schema_needs_the_permission_on_its_subject() {
         (json!({"subject": "t-alias"}), "a subject that holds the schema"),
         (json!({"type": "AVRO", "schema": text, "subject": "secret-value"}), to_write),
         (json!({"type": "AVRO", "schema": text, "subject": "t-alias"}), to_write),
+        (
+            json!({"type": "AVRO", "schema": text, "subject": ":.::.b:secret-value"}),
+            "topic secret,",
+        ),
+        (json!({"subject": ":.::.b:secret-value"}), to_read),
     ] {
         assert_denied(&site, value, part).await;
     }
@@ -94,12 +99,6 @@ async fn a_schema_needs_the_permission_on_its_subject() {
     // A readable schema may refer to a hidden one.
     let nested = json!({"schema_id": referrer, "data": {"a": {"a": 1}}});
     assert_eq!(produce(&site, nested).await["error_code"], 200);
-    site.grant(&[(Write, topic("*"))]).await;
-    let twice = json!({"type": "AVRO", "schema": text, "subject": ":.::.b:secret-value"});
-    assert_eq!(
-        produce(&site, twice).await["message"],
-        "value: a subject may name only one context"
-    );
 }
 
 #[tokio::test]
