@@ -26,6 +26,9 @@ pub(crate) struct Identity {
     /// It led before this election.
     #[serde(default)]
     leader: bool,
+    /// It writes in transactions. In an assignment it holds for all registries that may lead. Others lack this field.
+    #[serde(default)]
+    fences: bool,
 }
 
 #[derive(Deserialize)]
@@ -44,9 +47,10 @@ pub(crate) struct Elected {
 }
 
 impl Elected {
-    pub(crate) fn parse(assignment: &[u8]) -> Option<Self> {
+    /// The leader, if each possible successor would fence it.
+    pub(crate) fn removable(assignment: &[u8]) -> Option<Self> {
         let Assignment { master, master_identity, .. } = serde_json::from_slice(assignment).ok()?;
-        let Identity { host, port, .. } = master_identity?;
+        let Identity { host, port, .. } = master_identity.filter(|it| it.fences)?;
         Some(Self { member_id: master?, host: host.trim_matches(['[', ']']).to_owned(), port })
     }
 }
@@ -66,7 +70,8 @@ pub(crate) enum Role {
 impl Identity {
     pub(crate) fn new(scheme: &str, host: &str, port: u16, may_lead: bool) -> Self {
         let (scheme, host) = (scheme.to_owned(), host.to_owned());
-        Self { version: FORMAT, host, port, master_eligibility: may_lead, scheme, leader: false }
+        let (leader, fences) = (false, false);
+        Self { version: FORMAT, host, port, master_eligibility: may_lead, scheme, leader, fences }
     }
 
     pub(crate) fn url(&self) -> String {
@@ -100,12 +105,16 @@ impl Identity {
 pub(crate) struct Elector {
     pub identity: Identity,
     pub has_led: Arc<AtomicBool>,
+    pub fences: Arc<AtomicBool>,
 }
 
 impl Assignor for Elector {
     fn protocols(&mut self) -> Vec<(String, Bytes)> {
-        let identity =
-            Identity { leader: self.has_led.load(Ordering::Relaxed), ..self.identity.clone() };
+        let identity = Identity {
+            leader: self.has_led.load(Ordering::Relaxed),
+            fences: self.fences.load(Ordering::Relaxed),
+            ..self.identity.clone()
+        };
         vec![(PROTOCOL.to_owned(), json!(identity).to_string().into())]
     }
 
@@ -126,14 +135,16 @@ fn elect(members: &[(String, Option<Identity>)]) -> Vec<(String, Bytes)> {
     let eligible = members.iter().filter_map(|(id, identity)| {
         Some((id, identity.as_ref().filter(|it| it.master_eligibility)?))
     });
+    let fences = eligible.clone().all(|(_, identity)| identity.fences);
     let winner = eligible.min_by_key(|(id, identity)| (!identity.leader, identity.url(), *id));
-    let (master, master_identity) = winner.unzip();
+    let (master, master_identity) =
+        winner.map(|(id, it)| (id, Identity { fences, ..it.clone() })).unzip();
     let assignment = |(id, identity): &(String, Option<Identity>)| {
         // Such a member would take itself for the leader.
         let is_twin = master != Some(id)
             && identity
                 .as_ref()
-                .zip(master_identity)
+                .zip(master_identity.as_ref())
                 .is_some_and(|(own, its)| own.url() == its.url());
         let error = if is_twin { DUPLICATE_URL } else { 0 };
         let text = json!({"error": error, "master": master, "master_identity": master_identity, "version": FORMAT});
@@ -175,9 +186,25 @@ mod tests {
     }
 
     #[test]
+    fn a_leader_is_removable_only_if_all_that_may_lead_fence() {
+        let removable = |one: &Identity, other: &Identity| {
+            let members =
+                [("1".to_owned(), Some(one.clone())), ("2".to_owned(), Some(other.clone()))];
+            Elected::removable(&elect(&members)[1].1).map(|it| it.member_id)
+        };
+        let [a, b] = ["a", "b"].map(|host| Identity { fences: true, ..at(host) });
+        assert_eq!(removable(&a, &b).as_deref(), Some("1"));
+        assert_eq!(removable(&at("a"), &b), None);
+        assert_eq!(removable(&a, &at("b")), None);
+        let reader = Identity { master_eligibility: false, ..at("b") };
+        assert_eq!(removable(&a, &reader).as_deref(), Some("1"));
+    }
+
+    #[test]
     fn assignments_of_other_registries_are_read() {
         let karapace = br#"{"master":"m","master_identity":{"version":2,"karapace_version":"4","host":"k","port":1,"scheme":"http","master_eligibility":true},"error":0}"#;
         assert_eq!(at("a").role(karapace), Role::Follower("http://k:1".into()));
+        assert!(Elected::removable(karapace).is_none());
         assert!(matches!(at("a").role(b""), Role::Leaderless(_)));
     }
 }

@@ -1,6 +1,7 @@
 //! Removes a dead leader from the group, so that the election does not wait for the end of its session.
 //!
-//! A mistake costs only an election, because the new leader fences the old one.
+//! A live leader that is removed writes on until its next heartbeat. So only a leader that its successor would fence
+//! is watched, and a mistake costs only an election.
 
 use crate::election::Elected;
 use headwater_client::AdminClient;

@@ -48,6 +48,8 @@ pub(crate) struct Leader {
     membership: Membership,
     has_led: Arc<AtomicBool>,
     fence: Fence,
+    /// Tells the group whether `fence` uses transactions.
+    fences: Arc<AtomicBool>,
     transactional_id: String,
     /// It is elected. `Role::Leader` is published only when it also has a writer.
     is_elected: bool,
@@ -65,13 +67,19 @@ impl Leader {
             .heartbeat_interval(config.heartbeat_interval)
             .rebalance_timeout(config.rebalance_timeout);
         let has_led = Arc::new(AtomicBool::new(false));
-        let elector = Elector { identity: identity.clone(), has_led: has_led.clone() };
+        let fences = Arc::new(AtomicBool::new(config.fence != Fence::None));
+        let elector = Elector {
+            identity: identity.clone(),
+            has_led: has_led.clone(),
+            fences: fences.clone(),
+        };
         Self {
             shared,
             identity,
             membership: Membership::join(config.connect.client(), options, elector),
             has_led,
             fence: config.fence,
+            fences,
             transactional_id: config.transactional_id(),
             is_elected: false,
             writer: None,
@@ -124,7 +132,7 @@ impl Leader {
     fn take_assignment(&mut self, assignment: &[u8]) {
         let role = self.identity.role(assignment);
         self.leader_watch = JoinSet::new();
-        if let (Role::Follower(_), Some(leader)) = (&role, Elected::parse(assignment)) {
+        if let (Role::Follower(_), Some(leader)) = (&role, Elected::removable(assignment)) {
             self.leader_watch.spawn(self.failover.clone().watch(leader));
         }
         self.take_role(role);
@@ -179,6 +187,9 @@ impl Leader {
                      allow the transactional id, or set kafkastore.fencing=none"
                 );
                 self.fence = Fence::None;
+                // The followers must learn that they may not remove this leader.
+                self.fences.store(false, Ordering::Relaxed);
+                self.step_down();
             }
             Err(error) => {
                 tracing::warn!(%error, "the leader cannot write to its topic yet");
@@ -257,7 +268,7 @@ impl Leader {
         }
     }
 
-    /// Another registry has started a writer. A new election says whose turn it is.
+    /// Stops writing. A new election says whose turn it is.
     fn step_down(&mut self) {
         self.take_role(Role::Undecided);
         self.membership.rejoin();

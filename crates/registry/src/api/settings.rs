@@ -1,7 +1,7 @@
 //! `/config` and `/mode`, for a subject or a context.
 
 use super::{Call, Outcome, answer, check_name, described, subject_not_found, write};
-use crate::error::{Code, Refusal};
+use crate::error::{Code, Lack, Refusal};
 use crate::store::{Config, Key, Mode, Record, Subject};
 use headwater_http::internal::Operation;
 use headwater_schemas::Compatibility;
@@ -99,19 +99,27 @@ impl Call<'_> {
             && self.store.mode(scope) != Mode::Import
             && !self.request.flag("force")
         {
+            let is_known = |subject: &Subject| subject == scope || self.describes(subject);
             let mut covered = self.store.subjects().filter(|(subject, _)| scope.covers(subject));
             if let Some((subject, _)) =
                 covered.find(|(_, versions)| versions.iter().any(|it| !it.deleted))
             {
+                let holder = match is_known(subject) {
+                    true => format!("'{subject}'"),
+                    false => "a subject that you may not DESCRIBE".to_owned(),
+                };
                 return Err(Code::NotPermitted.because(format_args!(
-                    "An import needs an empty place, but '{subject}' has schemas. Add force=true to import beside them."
+                    "An import needs an empty place, but {holder} has schemas. Add force=true to import beside them."
                 )));
             }
             // As in Confluent's registry, soft-deleted versions make room for the import.
             let removed = self.store.soft_deleted(scope);
             for (subject, _) in &removed {
                 self.need(Operation::Delete, subject).map_err(|denial| {
-                    denial.explained("IMPORT without force=true removes soft-deleted versions")
+                    let lack = denial.lack.map(|it| Lack { is_hidden: !is_known(subject), ..it });
+                    let reason =
+                        "IMPORT without force=true needs DELETE to remove soft-deleted versions";
+                    Refusal { lack, ..Code::Forbidden.because(reason) }
                 })?;
             }
             records = self.erase(&removed)?;

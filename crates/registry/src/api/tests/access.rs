@@ -147,6 +147,8 @@ fn an_import_needs_the_cluster_and_removes_nothing_without_delete() {
     assert_eq!(rig.refuses("POST /subjects/hr-value/versions", body.clone()), 403);
     rig.grants = Some(&[(Write, "hr"), (AlterConfigs, CLUSTER)]);
     assert_eq!(rig.register("hr-value", body), i32::MAX);
+    let (code, message) = rig.call("PUT /mode", json!({"mode": "IMPORT"})).unwrap_err();
+    assert!(code == 42205 && !message.contains("base"), "{message}");
 }
 
 #[test]
