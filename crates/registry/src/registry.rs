@@ -35,11 +35,18 @@ const STOP_TIME_MAX: Duration = Duration::from_secs(30);
 pub struct StartError {
     message: String,
     is_permanent: bool,
+    is_rejection: bool,
 }
 
 impl StartError {
     fn new(cause: impl Display, is_permanent: bool) -> Self {
-        Self { message: cause.to_string(), is_permanent }
+        Self { message: cause.to_string(), is_permanent, is_rejection: false }
+    }
+
+    /// Whether the brokers have answered, and rejected the registry's login or a request.
+    #[doc(hidden)]
+    pub fn is_rejection(&self) -> bool {
+        self.is_rejection
     }
 
     /// Whether the settings, the port or the topic must change before another start can succeed. Otherwise the caller
@@ -71,7 +78,10 @@ impl Registry {
         let began = Instant::now();
         let topic =
             StateTopic::open(config.connect.clone(), config.topic.clone(), Current::default());
-        let topic = topic.await.map_err(|error| StartError::new(&error, error.is_unsuitable()))?;
+        let topic = topic.await.map_err(|error| StartError {
+            is_rejection: !error.is_timeout(),
+            ..StartError::new(&error, error.is_unsuitable())
+        })?;
         if topic.lost_records() > 0 {
             tracing::warn!(
                 topic = config.topic_name,
@@ -86,8 +96,9 @@ impl Registry {
         // This fences a running leader, which then starts a new writer.
         if config.fence == Fence::Transactions && config.may_lead {
             let writer = topic.writer(Fencing::transactional_id(config.transactional_id())).await;
-            writer.map_err(|error| {
-                StartError::new(
+            writer.map_err(|error| StartError {
+                is_rejection: error.is_unavailable_here(),
+                ..StartError::new(
                     format_args!("kafkastore.fencing=transactions: {error}"),
                     matches!(error, TopicError::TransactionsUnsupported(_)),
                 )

@@ -36,7 +36,8 @@ impl Service for RegistryService {
 
     async fn start(&self, config: RegistryConfig) -> Result<(Registry, Facts), Fault> {
         let registry = Registry::start(config).await;
-        let registry = registry.map_err(|error| Fault::new(&error, error.is_permanent()))?;
+        let registry = registry
+            .map_err(|error| Fault::new(&error, error.is_permanent() || error.is_rejection()))?;
         let facts = listens_on(registry.url());
         Ok((registry, facts))
     }
