@@ -190,7 +190,7 @@ fn await_each_service(site: &Site, orders: &Mutex<Orders>, dead: Option<usize>) 
         let mut before = None;
         eventually(|| {
             let text = site.expect(200, "alice", node, "8083/connectors/shop-feed/status", "")?;
-            let task = parse(&text)["tasks"][0].take();
+            let task = parse(&text)["tasks"][0].clone();
             let is_gone =
                 dead.is_some_and(|dead| task["worker_id"] == format!("{}:8083", host(dead)));
             if task["state"] != "RUNNING" || is_gone {
@@ -291,7 +291,7 @@ fn check_deletion(site: &Site) {
     }
     site.run("headwater user delete alice");
     let time = eventually(|| {
-        site.expect(401, "", 2, "9021/api/session.login", LOGIN)?;
+        site.expect(403, "", 2, "9021/api/session.login", LOGIN)?;
         LISTS.iter().try_for_each(|path| site.expect(401, "alice", 2, path, "").map(drop))
     });
     println!("a deleted user is rejected after {time:.1?}");
