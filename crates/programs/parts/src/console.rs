@@ -8,6 +8,7 @@ use crate::service::{self, Service, listens_on};
 use clap::{Arg, ArgAction};
 use headwater_console::{Console, ConsoleConfig};
 use headwater_http::HttpSettings;
+use headwater_operations::internal::ServiceTopics;
 
 static NAMES: Names = Names {
     is_for_browsers: true,
@@ -24,8 +25,16 @@ const NAME: &str = "console";
 const READ_ONLY: &str = "read-only";
 
 /// The beginnings of the console's settings, besides those of its HTTP server.
-const OWN: [&str; 7] =
-    ["bootstrap.servers", "client.", "connect.", "host.name", "read.", "schema.registry.", "sql."];
+const OWN: [&str; 8] = [
+    "bootstrap.servers",
+    "client.",
+    "connect.",
+    "host.name",
+    "read.",
+    "schema.registry.",
+    "service.topics",
+    "sql.",
+];
 
 pub(crate) const KIND: Kind = Kind {
     name: NAME,
@@ -35,13 +44,15 @@ pub(crate) const KIND: Kind = Kind {
         NAMES.options(command, mode).arg(read_only.help("Refuse all changes through the console"))
     },
     prepare: |matches, context| {
-        let console = ConsoleService { is_read_only: matches.get_flag(READ_ONLY) };
+        let topics = context.service_topics().unwrap_or_default();
+        let console = ConsoleService { is_read_only: matches.get_flag(READ_ONLY), topics };
         service::prepare(console, NAMES.gather(matches, context)?, context)
     },
 };
 
 struct ConsoleService {
     is_read_only: bool,
+    topics: ServiceTopics,
 }
 
 impl Service for ConsoleService {
@@ -52,7 +63,8 @@ impl Service for ConsoleService {
         if self.is_read_only {
             settings.insert("read.only".to_owned(), "true".to_owned());
         }
-        ConsoleConfig::from_properties(settings).map_err(|error| error.to_string())
+        let config = ConsoleConfig::from_properties(settings).map_err(|error| error.to_string())?;
+        Ok(config.with_service_topics(self.topics.clone()))
     }
 
     async fn start(&self, config: ConsoleConfig) -> Result<(Console, Facts), Fault> {

@@ -17,16 +17,7 @@ struct Growth {
 /// Gives `None` if no topic can grow.
 pub(crate) fn part(context: &Context) -> Option<Arc<dyn Part>> {
     let node = context.node.clone().filter(|node| !node.is_alone)?;
-    let mut topics = None::<ServiceTopics>;
-    for (part, settings) in &context.clients_of_node {
-        match *part {
-            "registry" => topics.get_or_insert_default().add_registry(settings),
-            "connect" => topics.get_or_insert_default().add_connect(settings),
-            "sql" => topics.get_or_insert_default().add_sql(settings),
-            _ => {}
-        }
-    }
-    Some(Arc::new(Growth { node, topics: topics? }))
+    Some(Arc::new(Growth { node, topics: context.service_topics()? }))
 }
 
 impl Growth {

@@ -48,6 +48,23 @@ pub(crate) struct Context {
     pub clients_of_node: Vec<(&'static str, Settings)>,
 }
 
+#[cfg(any(feature = "broker", feature = "console"))]
+impl Context {
+    /// The topics of the services so far that use the embedded broker. Gives `None` if there is no such service.
+    pub fn service_topics(&self) -> Option<headwater_operations::internal::ServiceTopics> {
+        let mut topics = None::<headwater_operations::internal::ServiceTopics>;
+        for (part, settings) in &self.clients_of_node {
+            match *part {
+                "registry" => topics.get_or_insert_default().add_registry(settings),
+                "connect" => topics.get_or_insert_default().add_connect(settings),
+                "sql" => topics.get_or_insert_default().add_sql(settings),
+                _ => {}
+            }
+        }
+        topics
+    }
+}
+
 /// Lines for the user, such as `("listens on", URL)`.
 pub(crate) type Facts = Vec<(&'static str, String)>;
 
