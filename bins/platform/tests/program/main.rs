@@ -4,6 +4,8 @@
 #![cfg(all(feature = "rest", feature = "console"))]
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "helpers of tests")]
 
+mod alerts;
+mod backup;
 mod connect;
 mod demo;
 mod node_file;

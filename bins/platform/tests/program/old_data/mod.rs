@@ -12,7 +12,7 @@ mod registry;
 mod s3;
 mod security;
 mod sql;
-mod support;
+pub mod support;
 
 use support::Platform;
 

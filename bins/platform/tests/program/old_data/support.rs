@@ -46,6 +46,11 @@ pub struct Platform {
 }
 
 impl Platform {
+    /// This version on an empty directory.
+    pub fn empty() -> Self {
+        Platform { program: THIS_VERSION.into(), directory: TempDir::new().unwrap() }
+    }
+
     /// Runs `write` on an empty directory. `cargo xtask old-data` names the program, and a place for the result.
     pub async fn record(scenario: &str, write: impl AsyncFnOnce(&Platform)) {
         let program = std::env::var_os("OLD_DATA_PLATFORM").unwrap_or(THIS_VERSION.into());
