@@ -40,6 +40,9 @@ pub(crate) const KIND: Kind = Kind {
 
 const CONNECTORS: &str = "connectors";
 
+/// Workers write statuses all the time, and compaction spares the newest segment. `cluster health` reads the whole topic.
+const STATUS_SEGMENT_BYTES: &str = "4194304";
+
 /// The variables of Debezium's image. Each has its name after `CONNECT_`, and the image's default where ours differs.
 const OF_DEBEZIUM: [(&str, &str, Option<&str>); 14] = [
     ("BOOTSTRAP_SERVERS", "BOOTSTRAP_SERVERS", None),
@@ -124,7 +127,10 @@ fn options(command: Command, mode: Mode) -> Command {
 
 fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>, String> {
     let debeziums = of_debezium(&std::env::vars_os().collect())?;
-    let gathered = NAMES.gather_over(matches, context, debeziums.clone())?;
+    let mut gathered = NAMES.gather_over(matches, context, debeziums.clone())?;
+    if gathered.properties.uses_node() {
+        gathered.properties.set_default("", "status.storage.segment.bytes", STATUS_SEGMENT_BYTES);
+    }
     let warning = choice_warning(&debeziums, &gathered.properties.given);
     let log_level = (context.mode == Mode::Alone).then(|| Arc::clone(&context.log_level));
     let mut part = ConnectService {
