@@ -1,6 +1,10 @@
-//! The page of Connect's settings is made from their tables.
+//! The pages of Connect's settings and of the services' permissions are made from their tables.
 
 #![cfg(all(
+    feature = "registry",
+    feature = "rest",
+    feature = "sql",
+    feature = "console",
     feature = "postgres-source",
     feature = "mongodb-source",
     feature = "mysql-source",
@@ -11,6 +15,7 @@
     feature = "search-sink"
 ))]
 
+use headwater_http::internal::routes_in_markdown;
 use headwater_jdbc_sink::JdbcSink;
 use headwater_jdbc_source::JdbcSource;
 use headwater_mongodb_sink::{MongodbDebeziumSink, MongodbSink};
@@ -27,10 +32,38 @@ const HEAD: &str = "# Connect's settings
 A `*` in a name stands for any text. A refused setting may have only its default value.
 ";
 
+const PERMISSIONS_HEAD: &str = "# Permissions
+
+`cargo xtask codegen` writes this page from the tables that the services check. [Users and ACLs in the services](service-access.md) is the manual.
+On a cluster with ACLs, a request that fits no row gets 404 or 405. The registry's paths below `/contexts/{context}` need the same as those without it.
+";
+
 /// Set `HEADWATER_UPDATE_DOCS` to write the page instead of comparing it.
+fn is_fresh(name: &str, fresh: &str) -> std::io::Result<bool> {
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs").join(name);
+    if std::env::var_os("HEADWATER_UPDATE_DOCS").is_some() {
+        std::fs::write(&page, fresh)?;
+    }
+    Ok(std::fs::read_to_string(&page)? == fresh)
+}
+
 #[test]
-fn the_reference_page_is_fresh() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/connect-settings.md");
+fn the_reference_page_is_fresh_for_permissions() {
+    let sections = [
+        ("Schema registry", routes_in_markdown(headwater_registry::internal::ROUTES)),
+        ("REST proxy", routes_in_markdown(headwater_rest::internal::ROUTES)),
+        ("Connect", routes_in_markdown(headwater_connect::internal::ROUTES)),
+        ("SQL routes", routes_in_markdown(headwater_sql::internal::ROUTES)),
+        ("SQL statements", headwater_sql::internal::statements_in_markdown()),
+        ("Console", routes_in_markdown(headwater_console::internal::ROUTES)),
+    ];
+    let sections = sections.map(|(title, table)| format!("\n## {title}\n\n{table}")).concat();
+    let is_fresh = is_fresh("permissions.md", &format!("{PERMISSIONS_HEAD}{sections}"));
+    assert!(is_fresh.unwrap(), "docs/permissions.md is stale: run `cargo xtask codegen`");
+}
+
+#[test]
+fn the_reference_page_is_fresh_for_connect() {
     let sections = headwater_connect::settings_in_markdown(&[
         &PostgresSource::default(),
         &MongodbSource::default(),
@@ -43,10 +76,6 @@ fn the_reference_page_is_fresh() {
         &S3Sink::default(),
         &SearchSink::default(),
     ]);
-    let fresh = format!("{HEAD}{sections}");
-    if std::env::var_os("HEADWATER_UPDATE_DOCS").is_some() {
-        std::fs::write(&page, &fresh).unwrap();
-    }
-    let text = std::fs::read_to_string(&page).unwrap();
-    assert!(text == fresh, "docs/connect-settings.md is stale: run `cargo xtask codegen`");
+    let is_fresh = is_fresh("connect-settings.md", &format!("{HEAD}{sections}"));
+    assert!(is_fresh.unwrap(), "docs/connect-settings.md is stale: run `cargo xtask codegen`");
 }
