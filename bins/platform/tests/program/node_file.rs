@@ -240,6 +240,8 @@ fn a_check_rejects_what_a_start_would() {
     // The services cannot take the system's authorities as a login.
     let tls =
         "listeners=SSL://localhost:0\nssl.keystore.location=node.pem\nssl.client.auth=required";
+    let with_acls =
+        format!("{tls}\n{ACLS}\nsuper.users=User:CN=node\nallow.everyone.if.no.acl.found=true");
     for (lines, expected) in [
         ("services.host=0.0.0.0", "services.authentication.method=OPEN"),
         ("services.port=1", "one port"),
@@ -249,10 +251,14 @@ fn a_check_rejects_what_a_start_would() {
         ("sql.ksql.schema.registry.ssl.truststore.location=a", "sql: ksql.schema.registry"),
         (sasl, "listener.name.sasl_plaintext.scram-sha-512.sasl.jaas.config"),
         (tls, "a way around"),
+        (with_acls.as_str(), "a way around"),
     ] {
         let (code, said) = finish(&mut node(&folder, lines, "--check"));
         assert!(code == 2 && said.contains(expected), "{lines}: {code} {said}");
     }
+    let open = format!("{tls}\nservices.authentication.method=OPEN");
+    let (code, said) = finish(&mut node(&folder, &open, "--check"));
+    assert!(code == 0 && said.contains("OPEN is a way around"), "{said}");
     let open = "services.host=0.0.0.0\nservices.authentication.method=OPEN";
     let (code, said) = finish(&mut node(&folder, open, "--check"));
     assert!(code == 0 && said.contains("registry listeners http://0.0.0.0:0"), "{said}");

@@ -146,13 +146,19 @@ impl Properties {
                 ));
                 Ok(())
             }
+            _ if is_open && is_proven && !node.checks_acls => {
+                self.warnings.push(format!(
+                    "it connects as the node, so {METHOD}=OPEN is a way around the broker's login"
+                ));
+                Ok(())
+            }
             _ if is_open => Ok(()),
             Some(host) => Err(format!(
                 "{SHARED}{HOST}={host} lets other machines reach the service, and they cannot log \
                  in: {WAYS_TO_LOG_IN}"
             )),
-            // With ACLs, a caller without a login is the anonymous user.
-            None if is_proven && !node.checks_acls => Err(format!(
+            // ACLs are no substitute: `User:*` and `allow.everyone.if.no.acl.found` include the anonymous user.
+            None if is_proven => Err(format!(
                 "the service connects as the node, so without a login it would be a way around the \
                  broker's: {WAYS_TO_LOG_IN}"
             )),
