@@ -58,10 +58,17 @@ pub struct Saved {
 }
 
 impl Saved {
-    /// A profile's password must not reach another server than the profile's own unasked.
-    pub fn shares_login_with(&self, service: Service, url: &str) -> bool {
-        let is_saved = self.urls.get(service.name).is_none_or(|saved| saved == url.trim());
-        self.is_profile_named || self.is_login_given || is_saved
+    /// A profile's password must not reach another server than the profile's own unasked. If the profile has no address
+    /// for the service, that is a server on this machine or on a host of `brokers`. The URLs hold no login.
+    pub fn shares_login_with(&self, service: Service, urls: &str, brokers: &str) -> bool {
+        let is_known = |name: &str| {
+            is_local(name) || brokers.split(',').any(|one| host(one).eq_ignore_ascii_case(name))
+        };
+        let is_own = match self.urls.get(service.name) {
+            Some(saved) => saved == urls.trim(),
+            None => urls.split(',').all(|url| is_known(host(url))),
+        };
+        self.is_profile_named || self.is_login_given || is_own
     }
 }
 
@@ -88,9 +95,10 @@ impl Login {
         let named = option.or(of_named).or_else(|| service.of_environment()).or(saved);
         let mut login =
             Self::parse(named.as_deref().unwrap_or(service.default_url)).map_err(Failure::usage)?;
+        let brokers = &global.bootstrap_server;
         if login.authorization.is_none()
             && login.is_private()
-            && named.is_some_and(|url| global.services.shares_login_with(service, &url))
+            && named.is_some_and(|url| global.services.shares_login_with(service, &url, brokers))
         {
             login.authorization = KafkaLogin::of(&global.client)?.map(|login| match login {
                 KafkaLogin::Password(pair) => basic(pair.as_bytes()),
@@ -117,16 +125,24 @@ impl Login {
 
     /// Whether the requests are encrypted or stay on this machine.
     pub fn is_private(&self) -> bool {
-        let Some(rest) = self.url.strip_prefix("http://") else { return true };
-        let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
-        let host = match authority.strip_prefix('[') {
-            Some(bracketed) => bracketed.split(']').next(),
-            None => authority.split(':').next(),
-        };
-        let host = host.unwrap_or_default();
-        host.eq_ignore_ascii_case("localhost")
-            || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
+        !self.url.starts_with("http://") || is_local(host(&self.url))
     }
+}
+
+/// The host of `HOST:PORT`, or of a URL without a login.
+fn host(address: &str) -> &str {
+    let address = address.trim();
+    let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
+    let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
+    let host = match authority.strip_prefix('[') {
+        Some(bracketed) => bracketed.split(']').next(),
+        None => authority.split(':').next(),
+    };
+    host.unwrap_or_default()
+}
+
+fn is_local(host: &str) -> bool {
+    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
 }
 
 fn basic(user_and_password: &[u8]) -> String {
@@ -197,7 +213,9 @@ mod tests {
     const SERVICE: Service = Service { variable: "HEADWATER_NO_SUCH_SERVICE", ..CONNECT };
 
     fn global(settings: &str) -> Global {
-        Global { client: ClientSettings::parse(settings).unwrap(), ..Global::default() }
+        let bootstrap_server = "z.example:9092, a.example:9092".to_owned();
+        let client = ClientSettings::parse(settings).unwrap();
+        Global { bootstrap_server, client, ..Global::default() }
     }
 
     fn sent(global: &Global, url: Option<&str>) -> Option<String> {
@@ -216,6 +234,7 @@ mod tests {
             assert_eq!(sent(&global, Some(url)), None, "{url}");
         }
         assert_eq!(sent(&global, None), None);
+        assert_eq!(sent(&global, Some("https://b.example")), None, "it is no broker's host");
         assert_eq!(sent(&global, Some("https://bob:x@a.example")), Some(basic(b"bob:x")));
     }
 

@@ -107,7 +107,7 @@ fn inherited(global: &Global) -> Result<Vec<(String, String)>, Failure> {
         return Ok(Vec::new());
     };
     let has_login = has("auth.") || servers.iter().any(|one| one.authorization.is_some());
-    if has_login || !global.services.shares_login_with(REGISTRY, urls) {
+    if has_login || !global.services.shares_login_with(REGISTRY, urls, &global.bootstrap_server) {
         return Ok(Vec::new());
     }
     let mut settings = Vec::new();
@@ -180,12 +180,15 @@ mod tests {
             ("https://a.example", Some("schema.registry.ssl.ca.location"), &[login]),
             ("localhost:1", None, &[login]),
             ("https://a.example,b.example", None, &[]),
+            ("https://a.example,https://c.example", None, &[]),
             ("https://u:p@a.example", None, &[]),
             ("https://a.example", Some("bearer.auth.token"), &[]),
         ] {
             let given = [(URL, url)].into_iter().chain(own.map(|name| (name, "x")));
             let registry = Pairs(given.map(|(name, value)| (name.into(), value.into())).collect());
-            let global = Global { client: client.clone(), registry, ..Global::default() };
+            let bootstrap_server = "a.example:9092,b.example:9092".to_owned();
+            let global =
+                Global { bootstrap_server, client: client.clone(), registry, ..Global::default() };
             let names: Vec<_> = inherited(&global).unwrap().into_iter().map(|it| it.0).collect();
             assert_eq!(names, expected, "{url} {own:?}");
         }
