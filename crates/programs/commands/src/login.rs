@@ -61,12 +61,9 @@ impl Saved {
     /// A profile's password must not reach another server than the profile's own unasked. If the profile has no address
     /// for the service, that is a server on this machine or on a host of `brokers`. The URLs hold no login.
     pub fn shares_login_with(&self, service: Service, urls: &str, brokers: &str) -> bool {
-        let is_known = |name: &str| {
-            is_local(name) || brokers.split(',').any(|one| host(one).eq_ignore_ascii_case(name))
-        };
         let is_own = match self.urls.get(service.name) {
             Some(saved) => saved == urls.trim(),
-            None => urls.split(',').all(|url| is_known(host(url))),
+            None => is_beside_brokers(urls, brokers),
         };
         self.is_profile_named || self.is_login_given || is_own
     }
@@ -127,6 +124,13 @@ impl Login {
     pub fn is_private(&self) -> bool {
         !self.url.starts_with("http://") || is_local(host(&self.url))
     }
+}
+
+/// Whether all these servers are on this machine, or on a host of `brokers`.
+pub fn is_beside_brokers(urls: &str, brokers: &str) -> bool {
+    urls.split(',').map(host).all(|name| {
+        is_local(name) || brokers.split(',').any(|one| host(one).eq_ignore_ascii_case(name))
+    })
 }
 
 /// The host of `HOST:PORT`, or of a URL without a login.

@@ -112,7 +112,9 @@ fn inherited(global: &Global) -> Result<Vec<(String, String)>, Failure> {
     }
     let mut settings = Vec::new();
     let is_https = servers.iter().all(|one| one.url.starts_with("https:"));
-    if is_https && !has("ssl.") && global.client.security.protocol().ends_with("SSL") {
+    // A registry on another host may have a public certificate, and the brokers a private one.
+    let is_beside = crate::login::is_beside_brokers(urls, &global.bootstrap_server);
+    if is_https && is_beside && !has("ssl.") && global.client.security.protocol().ends_with("SSL") {
         let tls = global.client.security_settings.0.iter().filter(|it| it.0.starts_with("ssl."));
         settings
             .extend(tls.map(|(name, value)| (format!("schema.registry.{name}"), value.clone())));
