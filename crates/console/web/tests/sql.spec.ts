@@ -131,6 +131,10 @@ test("the user's ACLs on the topic decide each statement", async ({ page, secure
     await run(page, "DESCRIBE guarded_by_sql;");
     await expect(rows(page)).toContainText("INTEGER");
     await run(page, text);
+    if (text.startsWith("DROP")) {
+      await page.getByRole("dialog").getByLabel("Type the name").fill("GUARDED_BY_SQL");
+      await page.getByRole("dialog").getByRole("button", { name: "Run" }).click();
+    }
     await expect(page.getByRole("alert")).toContainText("lacks the permission");
   }
   expect(await sql(secured, "SHOW STREAMS;")).toContain("GUARDED_BY_SQL");
