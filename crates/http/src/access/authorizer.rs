@@ -195,7 +195,7 @@ impl Inner {
         let listed = tokio::select! {
             biased;
             listed = self.admin.describe_acls(AclFilter::default()) => listed,
-            Some(listed) = self.acls_of_another_broker() => Ok(listed),
+            Some(listed) = self.acls_of_another_broker() => listed,
         };
         let listed = match listed {
             Ok(listed) => listed,
@@ -231,7 +231,7 @@ impl Inner {
 
     /// The admin client asks only the broker that it takes for the controller. If that machine has died without closing
     /// its connections, the client would wait for longer than a read may take.
-    async fn acls_of_another_broker(&self) -> Option<Vec<Acl>> {
+    async fn acls_of_another_broker(&self) -> Option<Result<Vec<Acl>, AdminError>> {
         tokio::time::sleep(BROKER_WAIT).await;
         let (client, call) = (self.admin.client(), DescribeAcls::from(AclFilter::default()));
         let (cluster, request) = (client.cluster(), call.request(&[()], 0).ok()?);
@@ -242,7 +242,7 @@ impl Inner {
             if let Ok(Ok(response)) = timeout(WAIT_MAX, client.call(&broker, &request)).await {
                 // New metadata leads the next read to a live broker.
                 drop(timeout(BROKER_WAIT, client.refresh(&MetadataRequestFor::NoTopics)).await);
-                return call.answered(&[()], response, 0).pop()?.1.ok();
+                return Some(call.answered(&[()], response, 0).pop()?.1.map_err(Into::into));
             }
         }
         None
