@@ -25,6 +25,8 @@ const SEED: Setting =
     Setting::new("random.seed", Kind::Long, "Another seed gives other records.").or("0");
 const OWN_SCHEMA: Setting = Setting::refused("schema.*", "only the samples of quickstart exist");
 const COUNT: &str = "current.iteration";
+/// An offset has this field, as Datagen's has, if the records have Datagen's fields.
+const GENERATION: &str = "task.generation";
 
 /// The records in a batch when there are no pauses.
 const BATCH_RECORDS: i64 = 1_000;
@@ -54,13 +56,16 @@ impl Connector for Generator {
 impl Source for Generator {
     async fn run(&self, settings: &Settings, context: &dyn SourceContext) -> Result<(), Error> {
         let partition = json!({"task.id": 0});
-        let mut next = context.offset(&partition).await?.as_ref().map_or(Ok(0), count_of)?;
+        let stored = context.offset(&partition).await?;
+        let mut next = stored.as_ref().map_or(Ok(0), count_of)?;
         let end = Some(settings.number(ITERATIONS)).filter(|it| *it > 0).unwrap_or(i64::MAX);
         let interval = u64::try_from(settings.number(INTERVAL)).unwrap_or(0);
         let (topic, sample) = (ByteString::from(settings.text(TOPIC)), settings.text(SAMPLE));
         let seed = SplitMix64::mix(settings.number(SEED).cast_unsigned());
         let is_datagen = settings.given().get(CLASS.name).is_some_and(|it| it.contains("Datagen"));
-        let quickstart = Quickstart::find(sample).filter(|_| is_datagen);
+        // Release 0.1.1 wrote our own fields under that class too. Its topics keep their schema.
+        let has_own_fields = stored.is_some_and(|it| it.get(GENERATION).is_none());
+        let quickstart = Quickstart::find(sample).filter(|_| is_datagen && !has_own_fields);
         let schema = quickstart.map_or_else(|| schema_of(sample), Quickstart::schema)?;
         let text = SchemaBuilder::new(Type::String).build()?;
         while next < end {
@@ -77,9 +82,11 @@ impl Source for Generator {
                 let value = Data::new(schema.clone(), Value::Struct(fields));
                 records.push(Record::new(topic.clone(), Data::new(text.clone(), key), value));
             }
-            context
-                .send(Batch::new(records).offset(partition.clone(), json!({COUNT: next})))
-                .await?;
+            let offset = match quickstart {
+                Some(_) => json!({COUNT: next, GENERATION: 0}),
+                None => json!({COUNT: next}),
+            };
+            context.send(Batch::new(records).offset(partition.clone(), offset)).await?;
             match SplitMix64::mix(seed ^ next.cast_unsigned()).checked_rem(interval) {
                 Some(pause @ 1..) if next < end => {
                     tokio::time::sleep(Duration::from_millis(pause)).await;

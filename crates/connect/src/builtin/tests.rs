@@ -250,6 +250,22 @@ async fn each_page_view_of_datagen_joins_a_user() {
     );
 }
 
+#[tokio::test]
+async fn datagen_keeps_the_fields_with_which_it_has_begun() {
+    let run = async |stored| {
+        let given =
+            [("connector.class", "DatagenConnector"), ("topic", "t"), ("quickstart", "users")];
+        let mut batch = Task::start(Generator, &given, stored).batches.recv().await.unwrap();
+        let schema = batch.records[0].value.schema.clone().unwrap();
+        (schema.name().unwrap().to_owned(), batch.offsets.remove(0).1)
+    };
+    let of_release = json!({"current.iteration": 7});
+    for (stored, expected) in [(None, "ksql.users"), (Some(of_release), "sample.User")] {
+        let (first, offset) = run(stored).await;
+        assert_eq!([first, run(Some(offset)).await.0], [expected; 2]);
+    }
+}
+
 #[test]
 fn an_offset_of_a_person_is_checked() {
     let (source, settings) = (FileSource::new(Vec::new()), Settings::default());
