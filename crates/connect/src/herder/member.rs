@@ -10,8 +10,8 @@ use super::shared::{Role, Shared};
 use crate::config::{Timers, WorkerConfig};
 use crate::error::StartError;
 use crate::storage::config::Configs;
-use crate::storage::status::{Key, State, topic_value};
-use crate::task::{IsCurrent, TaskEvent, TaskEventKind, TaskSpec};
+use crate::storage::status::{Key, State, Statuses, topic_value};
+use crate::task::{IsCurrent, TaskEvent, TaskEventKind, TaskHandle, TaskSpec};
 use futures_util::future::join_all;
 use headwater_client::ErrorCode;
 use headwater_membership::{Error, Event};
@@ -47,6 +47,14 @@ async fn next_event(group: &mut Option<Group>) -> Result<Event, Error> {
         Some(group) => group.membership.next().await,
         None => std::future::pending().await,
     }
+}
+
+/// Other workers start this worker's tasks at once, so these must not write what they still hold.
+fn lose(group: &mut Group, shared: &Shared) {
+    if group.size() > 1 {
+        shared.handles.lock().values().for_each(TaskHandle::lose);
+    }
+    group.lost();
 }
 
 impl Member {
@@ -116,7 +124,7 @@ impl Member {
                 }
             }
             Ok(_) => {
-                group.lost();
+                lose(group, &self.shared);
                 self.take_role(Role::Outside(
                     "The worker has lost its place in the group.".to_owned(),
                 ));
@@ -130,11 +138,12 @@ impl Member {
                     *group = Group::join(self.shared.clone(), &config, url);
                     return self.reconcile().await;
                 }
-                group.lost();
+                lose(group, &self.shared);
                 let reason = group.explain(&error);
                 // The sessions of workers that were killed a moment ago may still end.
+                let session = self.timers.longer_session.unwrap_or(self.timers.session);
                 let may_pass = error.error_code() == Some(ErrorCode::InconsistentGroupProtocol)
-                    && self.began.elapsed() < self.timers.session + RETRY_PAUSE;
+                    && self.began.elapsed() < session + RETRY_PAUSE;
                 if let Some(has_joined) = self.has_joined.take_if(|_| !may_pass) {
                     drop(has_joined.send(Err(StartError::new(&reason, true))));
                 }
@@ -162,13 +171,16 @@ impl Member {
     async fn reconcile(&mut self) {
         let shared = self.shared.clone();
         let all = loop {
-            let (all, stops) = shared.configs.read(|configs| {
-                let all = wanted(configs, shared.fences);
-                let due = self.group.as_ref().map_or_else(|| all.clone(), |it| &all & &it.share);
-                let steps = steps(configs, &due, &self.running);
-                let stops =
-                    steps.into_iter().filter_map(|(work, step)| self.take(configs, work, step));
-                (all, stops.collect::<Vec<_>>())
+            // The reporter takes these locks in the same order.
+            let (all, stops) = shared.statuses.read(|statuses| {
+                shared.configs.read(|configs| {
+                    let all = wanted(configs, shared.fences);
+                    let due =
+                        self.group.as_ref().map_or_else(|| all.clone(), |it| &all & &it.share);
+                    let steps = steps(configs, &due, &self.running);
+                    let take = |(work, step)| self.take(configs, statuses, work, step);
+                    (all, steps.into_iter().filter_map(take).collect::<Vec<_>>())
+                })
             });
             if stops.is_empty() {
                 break all;
@@ -186,7 +198,13 @@ impl Member {
     }
 
     /// Gives the task back if it must stop.
-    fn take(&mut self, configs: &Configs, work: Work, step: Step) -> Option<Work> {
+    fn take(
+        &mut self,
+        configs: &Configs,
+        statuses: &Statuses,
+        work: Work,
+        step: Step,
+    ) -> Option<Work> {
         let id = (work.connector.clone(), work.task);
         match step {
             Step::Stop => return Some(work),
@@ -206,6 +224,7 @@ impl Member {
                     config,
                     author: stored.author.clone(),
                     is_paused,
+                    follows_crash: self.shared.reports.is_abandoned(&key_of(&work), statuses),
                     is_current,
                 };
                 let handle = self.shared.runtime.spawn(spec, self.sender.clone());

@@ -56,6 +56,12 @@ impl Board {
         self.own.retain(|key, _| !is_released(key));
     }
 
+    fn is_abandoned(&self, key: &Key, statuses: &Statuses) -> bool {
+        let state = statuses.get(key).map(|it| it.status.state);
+        matches!(state, Some(State::Running | State::Paused | State::Restarting))
+            && !self.own.contains_key(key)
+    }
+
     /// The caller writes these records before it asks again.
     fn take_due(&mut self, statuses: &Statuses, configs: &Configs) -> Vec<Record> {
         let exists = |key: &Key| match key {
@@ -121,6 +127,11 @@ impl Reports {
     /// This worker owns the key from now on.
     pub fn set(&self, key: Key, state: State, trace: Option<String>) {
         self.change(|board| board.set(key, state, trace));
+    }
+
+    /// Whether another process had this task, and has not reported its end.
+    pub fn is_abandoned(&self, key: &Key, statuses: &Statuses) -> bool {
+        self.board.lock().is_abandoned(key, statuses)
     }
 
     pub fn set_details(&self, key: &Key, details: Json) {
@@ -254,5 +265,18 @@ mod tests {
         board.cleans = true;
         assert_eq!((topics.write(&mut board), topics.write(&mut board)), (2, 0));
         assert_eq!(topics.0.keys().count(), 0);
+    }
+
+    #[test]
+    fn a_task_is_abandoned_until_its_owner_reports_its_end() {
+        let (mut topics, mut one, two) = (Topics::new(), Board::default(), Board::default());
+        let key = key();
+        assert!(!two.is_abandoned(&key, &topics.0));
+        one.set(key.clone(), State::Running, None);
+        topics.write(&mut one);
+        assert!(two.is_abandoned(&key, &topics.0) && !one.is_abandoned(&key, &topics.0));
+        one.release(|_| true);
+        topics.write(&mut one);
+        assert!(!two.is_abandoned(&key, &topics.0));
     }
 }

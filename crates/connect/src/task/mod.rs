@@ -55,6 +55,7 @@ use headwater_http::internal::{Authorizer, Permissions};
 use parking_lot::Mutex;
 use status::Status;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use supervisor::{Target, Targets, Task, guarded, panicked};
@@ -84,6 +85,8 @@ pub(crate) struct TaskSpec {
     /// The task has this user's permissions, or else the worker's.
     pub author: Option<Principal>,
     pub is_paused: bool,
+    /// The task's last worker has vanished without stopping it.
+    pub follows_crash: bool,
     pub is_current: IsCurrent,
 }
 
@@ -123,6 +126,12 @@ impl TaskHandle {
 
     pub fn resume(&self) {
         self.aim(Target::Run);
+    }
+
+    /// Call it before `stop` if another worker may run the task already. The task then drops its unwritten records,
+    /// because they could follow newer ones.
+    pub fn lose(&self) {
+        self.status.is_lost.store(true, Ordering::Relaxed);
     }
 
     /// The task begins to stop at once. The future ends when it has stored its offsets, or has run out of time.

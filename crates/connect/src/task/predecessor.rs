@@ -15,8 +15,9 @@ pub(super) async fn remove(task: &Task, admin: &AdminClient, group: &str) {
         .filter(|it| it.client_id == client_id && it.instance_id.is_none())
         .map(|it| MemberToRemove::Member(it.id))
         .collect();
+    // Of two such members, one belongs to a connector of the same name in another Connect cluster.
     // A worker that has lost the task must not remove its successor.
-    if members.is_empty() || (task.spec.is_current)().await != Ok(true) {
+    if members.len() != 1 || (task.spec.is_current)().await != Ok(true) {
         return;
     }
     let reason = "the task has started again".to_owned();

@@ -50,14 +50,14 @@ pub(super) async fn run(
     context.reporter = Some(Arc::new(Reports(reporter)));
     let (group, admin) = config.clients.sink_group()?;
     context.topics = Some(Arc::new(ClusterTopics(admin.clone())));
-    let is_first = kept.is_none();
+    let has_predecessor = task.spec.follows_crash && kept.is_none();
     let starting = async {
         let parts = async {
             let reader = positions::reader(&admin, &group).await?;
             context.reader.clone_from(&reader);
             let sink = sink.start(&config.own, context).await?;
             let letters = DeadLetters::open(tolerance).await?;
-            if is_first {
+            if has_predecessor {
                 predecessor::remove(task, &admin, &group).await;
             }
             Ok::<_, Error>((reader, sink, letters))
@@ -278,7 +278,7 @@ impl Run<'_> {
 
     /// Commits the positions up to which the sink has made the records durable.
     async fn commit(&mut self, buffer: Buffer) -> Result<(), Error> {
-        if self.feed.is_lost() {
+        if self.feed.is_lost() || self.task.is_lost() {
             // A flush could overwrite the newer writes of another task, so the sink is dropped with its buffer.
             return Err(Error::transient(
                 "the task has lost its partitions, because its group did not hear from it in time",

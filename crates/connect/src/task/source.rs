@@ -173,6 +173,7 @@ impl Run<'_> {
         drop(context);
         let delivered = match end {
             Ok(End::Finished) => delivering.await,
+            _ if self.task.is_lost() => Ok(()),
             // The other half of the time is for the offsets.
             _ => timeout(worker.stop_timeout / 2, delivering).await.unwrap_or(Ok(())),
         };

@@ -59,6 +59,8 @@ pub(super) struct Status {
     pub restarts: AtomicU64,
     /// The task waits for its next start.
     pub is_restarting: AtomicBool,
+    /// Another worker may run the task already.
+    pub is_lost: AtomicBool,
     pub secrets: Mutex<Secrets>,
     /// The text, and the time in milliseconds since 1970.
     pub last_error: Mutex<Option<(String, u64)>>,

@@ -225,6 +225,10 @@ impl Task {
         }
     }
 
+    pub fn is_lost(&self) -> bool {
+        self.status.is_lost.load(Ordering::Relaxed)
+    }
+
     pub fn target(&self) -> Target {
         self.target.borrow().effective()
     }

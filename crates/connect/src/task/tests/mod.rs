@@ -148,6 +148,7 @@ fn spec(task: usize, config: &str) -> TaskSpec {
         config: properties(config),
         author: None,
         is_paused: false,
+        follows_crash: false,
         is_current: Arc::new(|| Box::pin(async { Ok(true) })),
     }
 }

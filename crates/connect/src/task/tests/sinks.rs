@@ -1,6 +1,6 @@
 //! Sinks, their groups and their dead letters.
 
-use super::{Rig, TaskEventKind, admin, create, producer, until};
+use super::{Rig, TaskEventKind, TaskSpec, admin, create, producer, spec, until};
 use headwater_broker::testing::{Api, ErrorCode};
 use headwater_producer::{Header, Record};
 
@@ -303,7 +303,24 @@ async fn a_task_does_not_wait_for_the_session_of_its_crashed_predecessor() {
     };
     tokio::task::spawn_blocking(crash).await.unwrap();
     assert_eq!(rig.members().await.len(), 1);
-    let _task = rig.spawn(0, TABLE);
+    let _task = rig.run(TaskSpec { follows_crash: true, ..spec(0, TABLE) });
     rig.until_committed(3).await;
     assert_eq!(rig.members().await.len(), 1);
+
+    // Another Connect cluster may have a connector of the same name. A sink asks this only before it removes a member.
+    let is_current: crate::task::IsCurrent =
+        std::sync::Arc::new(|| Box::pin(async { panic!("the task would remove a live member") }));
+    let _twin = rig.spawn_as(0, TABLE, is_current);
+    until("the twin", async || rig.members().await.len() == 2).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_that_another_worker_may_run_drops_its_buffer() {
+    let rig = Rig::with_input("offset.flush.interval.ms=3600000", 1).await;
+    rig.feed(0..3).await;
+    let task = rig.spawn(0, TABLE);
+    until("the records", async || rig.table.content.lock().puts > 0).await;
+    task.handle.lose();
+    task.handle.stop().await;
+    assert_eq!((rig.rows().len(), rig.stored(TABLE, "kafka_offset").await), (0, 0));
 }
