@@ -3,8 +3,9 @@
 //! The log never holds a query up. It is not a part of the queries' transactions, so a line may repeat or be lost.
 
 use crate::config::LogConfig;
-use crate::limits::{LOG_LINES_MAX, LOG_MESSAGE_CHARS_MAX, LOG_RECORDS_BYTES_MAX, TOPICS_INTERVAL};
+use crate::limits::{LOG_LINES_MAX, LOG_MESSAGE_CHARS_MAX, LOG_RECORDS_BYTES_MAX};
 use crate::shared::now_ms;
+use crate::throttle::Throttle;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_producer::{Producer, Record};
@@ -14,7 +15,6 @@ use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
-use tokio::time::Instant;
 
 const COLUMNS: &str = "logger STRING, level STRING, time BIGINT, message STRUCT<type INT, \
     deserializationError STRUCT<target STRING, errorMessage STRING, recordB64 STRING, cause ARRAY<STRING>, `topic` STRING>, \
@@ -44,6 +44,7 @@ pub(crate) struct ProcessingLog {
     record_bytes: Option<Arc<Semaphore>>,
     /// All problems, also those whose lines were dropped.
     pub count: Arc<AtomicU64>,
+    warnings: Arc<Throttle>,
 }
 
 impl ProcessingLog {
@@ -51,13 +52,17 @@ impl ProcessingLog {
         let (lines, waiting) = mpsc::channel(LOG_LINES_MAX);
         let record_bytes =
             config.includes_rows.then(|| Arc::new(Semaphore::new(LOG_RECORDS_BYTES_MAX)));
-        (Self { lines, record_bytes, count: Arc::default() }, waiting)
+        (Self { lines, record_bytes, count: Arc::default(), warnings: Arc::default() }, waiting)
     }
 
     pub fn of(&self, query: &str) -> Log {
         let (log, query) = (self.clone(), Arc::<str>::from(query));
         Arc::new(move |mut problem: Problem| {
             log.count.fetch_add(1, Ordering::Relaxed);
+            if log.warnings.admits() {
+                // The message may quote a record, so only the topic gets it.
+                tracing::warn!(%query, "a query has met a bad row; see the processing log");
+            }
             if let Ok(place) = log.lines.try_reserve() {
                 problem.message = problem.message.chars().take(LOG_MESSAGE_CHARS_MAX).collect();
                 let (record, _permit) =
@@ -74,15 +79,9 @@ impl ProcessingLog {
     }
 }
 
-/// Writes the lines to the topic. Without a topic the server's own log only names the query.
+/// Writes the lines to the topic. Without a topic it discards them.
 pub(crate) async fn write(mut lines: mpsc::Receiver<Line>, to: Option<(Producer, String)>) {
-    let mut warned: Option<Instant> = None;
     while let Some(Line { query, problem, .. }) = lines.recv().await {
-        if warned.is_none_or(|at| at.elapsed() >= TOPICS_INTERVAL) {
-            // The message may quote a record, so only the topic gets it.
-            tracing::warn!(%query, "a query has met a bad row; see the processing log");
-            warned = Some(Instant::now());
-        }
         let Some((producer, topic)) = &to else { continue };
         let (number, name) = match problem.kind {
             ProblemKind::Read => (0, "deserializationError"),
