@@ -21,6 +21,7 @@ use headwater_http::Principal;
 use headwater_http::internal::{Operation, PeerAddress, Permissions, Resource};
 use std::net::IpAddr;
 use std::sync::Arc;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 /// The server's name in metrics and in the audit log.
@@ -117,11 +118,20 @@ impl Caller {
 
     /// Waits until the caller has lost the permission on one of the topics, or the login.
     pub async fn revoked(
-        mut self,
-        shared: &Shared,
+        self,
+        shared: &Arc<Shared>,
         operation: Operation,
         topics: &[String],
     ) -> Refusal {
+        // A check of a login holds locks that other requests need. So it must go on while this request is blocked.
+        let (shared, topics, mut task) = (Arc::clone(shared), topics.to_vec(), JoinSet::new());
+        task.spawn(async move { self.watch(&shared, operation, &topics).await });
+        let denial = task.join_next().await.and_then(Result::ok);
+        denial
+            .unwrap_or_else(|| Refusal::failed("the check of the caller's permissions has failed"))
+    }
+
+    async fn watch(mut self, shared: &Shared, operation: Operation, topics: &[String]) -> Refusal {
         loop {
             sleep(PERMISSIONS_INTERVAL).await;
             if !shared.config.http.still_admits(&self.login).await {
