@@ -31,7 +31,9 @@ macro_rules! rules {
                 "cluster. READ and WRITE on its topic also give control of a stream or table. READ on its sources ",
                 "and WRITE on its sink also give control of a query.\n\n",
                 "`OR REPLACE` needs control of the old object. `KEY_SCHEMA_ID` and `VALUE_SCHEMA_ID` need DESCRIBE on ",
-                "a subject that has the schema.\n",
+                "a subject that has the schema.\n\n",
+                "Connect decides on the statements about connectors. If it does not apply the caller's ACLs, as Apache ",
+                "Kafka's worker does not, a change needs ALTER on the cluster, and any other statement DESCRIBE.\n",
             )
         }
     };

@@ -1,7 +1,7 @@
 //! The statements about connectors, which go to the REST API of Kafka Connect. No answer shows a connector's settings.
 //!
-//! Each request names the caller, so that Connect decides and stores the creator. The server checks the connector's
-//! ACLs too, because another worker ignores that name.
+//! Each request names the caller, so that Connect decides and stores the creator. Apache Kafka's worker ignores that
+//! name and gives a connector all of its own permissions, so there the caller needs a permission on the cluster.
 
 use super::Script;
 use super::cluster::Entity;
@@ -12,7 +12,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_client::http::Call;
 use headwater_client::{Security, read_properties};
-use headwater_http::internal::{ON_BEHALF_OF, Operation, Resource, on_behalf_of};
+use headwater_http::internal::{ON_BEHALF_OF, Operation, Resource, WHOAMI, on_behalf_of};
 use headwater_sql_syntax::{ConnectorKind, Describe, Listing, Name, Property, Statement};
 use serde_json::{Map, Value as Json, json};
 
@@ -59,16 +59,13 @@ impl ConnectApi {
 
 impl Script<'_> {
     pub(super) async fn ask_connect(&self, statement: &Statement) -> Outcome<Entity> {
-        let need = |operation, name: &Name| {
-            self.session.caller.need(operation, Resource::Connector(&name.text))
-        };
+        self.check_caller(statement).await?;
         // ksqlDB's Java client looks for "already exists" and "not exist".
         let warning = |name: &Name, state| {
             Ok(("warning_entity", json!({"message": format!("The connector {name} {state}.")})))
         };
         match statement {
             Statement::CreateConnector { name, if_not_exists, properties, .. } => {
-                need(Operation::AlterConfigs, name)?;
                 match self.create(name, properties).await {
                     Err(error) if *if_not_exists && error.code == 40900 => {
                         warning(name, "already exists")
@@ -77,7 +74,6 @@ impl Script<'_> {
                 }
             }
             Statement::DropConnector { name, if_exists } => {
-                need(Operation::Delete, name)?;
                 match self.call("DELETE", &path(name), None).await {
                     Err(error) if *if_exists && error.code == 40400 => {
                         warning(name, "does not exist")
@@ -87,10 +83,7 @@ impl Script<'_> {
                     }
                 }
             }
-            Statement::Describe(Describe::Connector(name)) => {
-                need(Operation::Describe, name)?;
-                self.describe_connector(name).await
-            }
+            Statement::Describe(Describe::Connector(name)) => self.describe_connector(name).await,
             Statement::List(Listing::Connectors(kind)) => self.list(*kind).await,
             _ => {
                 let plugins = self.call("GET", "/connector-plugins", None).await?;
@@ -101,6 +94,29 @@ impl Script<'_> {
                 Ok(("connector_plugins_list", json!({"connectorsPlugins": each.collect::<Json>()})))
             }
         }
+    }
+
+    /// Requires a permission on the cluster, unless Connect confirms that it applies the caller's ACLs.
+    async fn check_caller(&self, statement: &Statement) -> Outcome {
+        let is_read = matches!(statement, Statement::List(_) | Statement::Describe(_));
+        let operation = if is_read { Operation::Describe } else { Operation::Alter };
+        let caller = &self.session.caller;
+        if caller.allows(operation, Resource::Cluster) {
+            return Ok(());
+        }
+        let is_checked = |seen: &Json| {
+            seen.get("enforced") == Some(&Json::Bool(true))
+                && seen.get("principal").and_then(Json::as_str) == Some(caller.principal().as_str())
+        };
+        let reason = match self.call("GET", WHOAMI.path, None).await {
+            Ok(seen) if is_checked(&seen) => return Ok(()),
+            Err(error) if error.is_unavailable() => return Err(error),
+            Err(error) if error.code != 40400 => error.message,
+            _ => "Connect does not apply the caller's ACLs".to_owned(),
+        };
+        caller
+            .need(operation, Resource::Cluster)
+            .map_err(|denial| Refusal::new(denial.code, format_args!("{reason}, and {denial}")))
     }
 
     async fn create(&self, name: &Name, properties: &[Property]) -> Outcome<Entity> {
@@ -147,10 +163,7 @@ impl Script<'_> {
                 })
             })
         };
-        let is_shown =
-            |name: &str| self.session.caller.allows(Operation::Describe, Resource::Connector(name));
-        let each =
-            all.as_object().into_iter().flatten().filter(|it| is_shown(it.0)).filter_map(listed);
+        let each = all.as_object().into_iter().flatten().filter_map(listed);
         Ok(("connector_list", json!({"connectors": each.collect::<Json>()})))
     }
 

@@ -227,6 +227,34 @@ async fn a_caller_sees_and_changes_only_what_the_acls_allow() {
 }
 
 #[tokio::test]
+async fn a_worker_that_checks_no_caller_needs_a_permission_on_the_cluster() {
+    let cluster = secured(&[]);
+    let listeners = [("listeners".to_owned(), "http://127.0.0.1:0".to_owned())];
+    let http = HttpSettings::from_properties(&listeners.into(), 0).unwrap();
+    let connect = Server::bind(http).await.unwrap();
+    let (url, mut settings) = (connect.urls()[0].to_string(), login(&cluster));
+    let router = Router::new().route("/connectors", post(async || "{}").get(async || "{}"));
+    tokio::spawn(connect.serve(Service::new("connect", router), std::future::pending()));
+    settings.push(("ksql.connect.url", &url));
+    let (_server, nobody) = cluster.server("a", &settings).await;
+    let (bob, create) = (nobody.of("bob"), "CREATE SINK CONNECTOR c WITH ('a'='b');");
+    let allow = |operation, kind, name: &str| {
+        Acl::allow("User:bob", operation, Resource::literal(kind, name)).unwrap()
+    };
+    let on_cluster = |operation| allow(operation, ResourceType::Cluster, "kafka-cluster");
+
+    bob.refused("/ksql", "LIST CONNECTORS;", 403, "DESCRIBE on the cluster").await;
+    let group = allow(Operation::All, ResourceType::Group, "connect-C");
+    grant(&cluster, &[group, on_cluster(Operation::Describe)]).await;
+    run_once_permitted(&bob, "LIST CONNECTORS;").await;
+    for sql in [create, "DROP CONNECTOR c;"] {
+        bob.refused("/ksql", sql, 403, "ALTER on the cluster").await;
+    }
+    grant(&cluster, &[on_cluster(Operation::Alter)]).await;
+    run_once_permitted(&bob, create).await;
+}
+
+#[tokio::test]
 async fn a_query_waits_while_its_creator_lacks_a_permission() {
     let cluster = secured(&[]);
     // This query is stored without a creator, as those of release 0.1.1 are.
@@ -321,9 +349,7 @@ async fn other_servers_and_connect_see_the_original_caller() {
         |client: &Client| Client { tls: Some(certificate.clone()), ..client.clone() };
     let (first, ada) = (&servers[0].1, by_password(&servers[0].1, "ada"));
     let id = ada.create(&format!("{ORDERS} {PER_CITY}")).await;
-    let connector = Resource::literal(ResourceType::Group, "connect-C");
-    let connector = Acl::allow("User:bob", Operation::AlterConfigs, connector).unwrap();
-    grant(&cluster, &[connector, bob_may(Operation::Read, "PER_CITY")]).await;
+    grant(&cluster, &[bob_may(Operation::Read, "PER_CITY")]).await;
     let (cities, mut count) = (["a", "b", "c", "d", "e", "f", "g", "h"], 0);
     // A server that has written results owns a part of the table. With two owners, each server must ask another one.
     until(true, async || {
