@@ -15,14 +15,15 @@ services:
       target: platform
     # The services tell each other this name.
     hostname: platform
-    # Remove the comment sign for generated orders. The volume must be new.
-    # command: ["--demo"]
+    # Add "--demo" for generated orders. The volume must be new.
+    command: ["--config", "/node.properties"]
     restart: unless-stopped
     stop_grace_period: 2m
     healthcheck:
-      test: ["CMD", "/headwater", "sql", "-e", "LIST STREAMS;"]
+      test: [CMD, /headwater, cluster, health, --service=localhost:8081, --service=localhost:8082,
+        --service=localhost:8083, --service=localhost:8088, --service=localhost:9021]
       interval: 5s
-      timeout: 5s
+      timeout: 15s
       start_period: 1m
     ports:
       - "127.0.0.1:9092:9092"
@@ -32,30 +33,21 @@ services:
       - "127.0.0.1:8088:8088"
       - "127.0.0.1:9021:9021"
     volumes: ["data:/data"]
-    configs: [console-users]
-    # With a list of hosts, a service refuses the pages of other sites that rebind their name to 127.0.0.1.
-    environment:
-      HEADWATER_LISTENERS: INTERNAL://0.0.0.0:19092,HOST://0.0.0.0:9092
-      HEADWATER_ADVERTISED_LISTENERS: INTERNAL://platform:19092,HOST://localhost:9092
-      HEADWATER_LISTENER_SECURITY_PROTOCOL_MAP: INTERNAL:PLAINTEXT,HOST:PLAINTEXT
-      HEADWATER_INTER_BROKER_LISTENER_NAME: INTERNAL
-      SCHEMA_REGISTRY_LISTENERS: http://0.0.0.0:8081
-      SCHEMA_REGISTRY_AUTHENTICATION_METHOD: OPEN
-      SCHEMA_REGISTRY_ACCESS_CONTROL_ALLOW_HOSTS: platform
-      KAFKA_REST_LISTENERS: http://0.0.0.0:8082
-      KAFKA_REST_AUTHENTICATION_METHOD: OPEN
-      KAFKA_REST_ACCESS_CONTROL_ALLOW_HOSTS: platform
-      CONNECT_LISTENERS: http://0.0.0.0:8083
-      CONNECT_AUTHENTICATION_METHOD: OPEN
-      CONNECT_ACCESS_CONTROL_ALLOW_HOSTS: platform
-      KSQL_LISTENERS: http://0.0.0.0:8088
-      KSQL_AUTHENTICATION_METHOD: OPEN
-      KSQL_ACCESS_CONTROL_ALLOW_HOSTS: platform
-      CONSOLE_LISTENERS: http://0.0.0.0:9021
-      CONSOLE_AUTHENTICATION_USERS_FILE: /console-users
-      CONSOLE_ACCESS_CONTROL_ALLOW_HOSTS: platform
+    configs: [node.properties, console-users]
 
 configs:
+  node.properties:
+    content: |
+      listeners=INTERNAL://0.0.0.0:19092,HOST://0.0.0.0:9092
+      advertised.listeners=INTERNAL://platform:19092,HOST://localhost:9092
+      listener.security.protocol.map=INTERNAL:PLAINTEXT,HOST:PLAINTEXT
+      inter.broker.listener.name=INTERNAL
+      services.host=0.0.0.0
+      services.authentication.method=OPEN
+      # With a list of hosts, a service rejects the pages of other sites that rebind their name to 127.0.0.1.
+      services.access.control.allow.hosts=platform
+      console.authentication.method=BASIC
+      console.authentication.users.file=/console-users
   console-users:
     content: |
       admin: ${ADMIN_PASSWORD:?choose a password for the console, without commas and backslashes}

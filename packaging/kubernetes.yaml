@@ -1,5 +1,5 @@
-# Three nodes, each a broker and a controller. Set the image and the sizes first.
-# docs/containers.md explains this file, and says how far it is checked.
+# Three open nodes, each a broker and a controller. Set the image and the sizes first.
+# The chart in helm/ adds the services, TLS and logins. docs/kubernetes.md explains both.
 apiVersion: v1
 kind: Service
 metadata:
@@ -106,6 +106,9 @@ spec:
             capabilities: {drop: [ALL]}
           volumeMounts:
             - {name: data, mountPath: /data}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - {name: tmp, emptyDir: {}}
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -22,17 +22,20 @@ fn image(folder: &TempDir, place: fn(&str) -> String) -> Command {
     command
 }
 
-/// The same with the variables and the users of the compose file. The password is `b`.
+/// The same with the settings and the users of the compose file. The password is `b`.
 fn compose(folder: &TempDir, place: fn(&str) -> String) -> Command {
-    let file = packaged("compose-platform.yaml");
-    let users = file.split_once("content: |\n").unwrap().1;
-    let user = users.split_once("${ADMIN_PASSWORD:?").unwrap().0.trim_start();
-    std::fs::write(folder.path().join("console-users"), format!("{user}b\n")).unwrap();
-    let lines = file.split_once("environment:\n").unwrap().1.lines();
-    let mut command = image(folder, place);
-    for (name, value) in lines.map_while(|line| line.trim().split_once(": ")) {
-        command.env(name, place(&value.replace("/console-users", "console-users")));
+    let file = packaged("compose-platform.yaml").replace("=/console-users", "=console-users");
+    for name in ["node.properties", "console-users"] {
+        let lines = file.split_once(&format!("{name}:\n    content: |\n")).unwrap().1.lines();
+        let lines = lines.map_while(|line| line.strip_prefix("      "));
+        let lines = lines.map(|line| match line.split_once("${ADMIN_PASSWORD:?") {
+            Some((user, _)) => format!("{user}b\n"),
+            None => place(line) + "\n",
+        });
+        std::fs::write(folder.path().join(name), lines.collect::<String>()).unwrap();
     }
+    let mut command = image(folder, place);
+    command.args(["--config", "node.properties"]);
     command
 }
 
@@ -64,16 +67,39 @@ fn the_settings_are_good_as_they_stand() {
         assert!(said.contains(&format!("listeners http://0.0.0.0:{port}")), "{port}: {said}");
     }
 
-    let mut without_users = compose(&folder, str::to_owned);
-    let (code, said) =
-        finish(without_users.env_remove("CONSOLE_AUTHENTICATION_USERS_FILE").arg("--check"));
+    let open = |line: &str| {
+        line.replace("=BASIC", "=OPEN")
+            .replace("authentication.users.file=console-users", "listeners=http://0.0.0.0:9021")
+    };
+    let (code, said) = finish(compose(&folder, open).arg("--check"));
     assert!(code == 2 && said.contains("console: "), "{said}");
+}
+
+#[test]
+fn each_service_alone_takes_the_variables_of_confluents_image() {
+    let folder = TempDir::new().unwrap();
+    for (part, prefix, brokers) in [
+        ("registry", "SCHEMA_REGISTRY", "KAFKASTORE_BOOTSTRAP_SERVERS"),
+        ("connect", "CONNECT", "BOOTSTRAP_SERVERS"),
+        ("sql", "KSQL", "BOOTSTRAP_SERVERS"),
+        ("rest", "KAFKA_REST", "BOOTSTRAP_SERVERS"),
+    ] {
+        let mut command = program(&folder, &format!("{part} --check"));
+        command.env(format!("{prefix}_{brokers}"), "127.0.0.1:29092");
+        command.env(format!("{prefix}_LISTENERS"), "http://0.0.0.0:8000");
+        let (code, said) = finish(&mut command);
+        assert!(code == 2 && said.contains("authentication.method=OPEN"), "{part}: {said}");
+        let (code, said) = finish(command.env(format!("{prefix}_AUTHENTICATION_METHOD"), "OPEN"));
+        assert!(code == 0 && said.contains("listeners http://0.0.0.0:8000"), "{part}: {said}");
+    }
 }
 
 #[test]
 fn the_compose_file_runs_the_demo_behind_the_consoles_login() {
     let folder = TempDir::new().unwrap();
-    let mut all = Running::start(compose(&folder, on_loopback).arg("--demo"));
+    let mut command = compose(&folder, on_loopback);
+    command.args(PARTS[1..].iter().map(|part| format!("--{part}-listen=0")));
+    let mut all = Running::start(command.arg("--demo"));
     let console = all.after("open http://");
     assert!(all.after("broker    stores in").ends_with("/data"));
     assert_eq!(ask(&console, "GET /", "", "").0, 401);
@@ -92,7 +118,7 @@ fn unit(folder: &TempDir, key: &str) -> Command {
     assert_eq!(value("ExecStartPre="), format!("{} --check", value("ExecStart=")));
     std::fs::write(folder.path().join("server.properties"), packaged("server.properties")).unwrap();
     let mut command = program(folder, value(key).split_once("/headwater-platform ").unwrap().1);
-    let file = packaged(value("EnvironmentFile="));
+    let file = packaged(value("EnvironmentFile=-"));
     let own = unit.lines().filter_map(|line| line.strip_prefix("Environment="));
     let variables = own.chain(file.lines().filter(|line| !line.starts_with('#')));
     command.envs(variables.filter_map(|line| line.split_once('='))).arg("--strict");
@@ -116,5 +142,12 @@ fn the_unit_needs_a_formatted_log_directory_and_writes_where_it_may() {
 
     let (code, said) = finish(&mut unit(&folder, "ExecStartPre="));
     assert!(code == 0 && !said.contains("WARN"), "{said}");
-    assert_eq!(said.matches("listeners http://127.0.0.1:").count(), 5, "{said}");
+    assert_eq!(said.matches("settings good").count(), PARTS.len(), "{said}");
+
+    // No packaged variable overrides the node's file.
+    let mut command = unit(&folder, "ExecStartPre=");
+    let file = "services.host=127.0.0.2\n";
+    std::fs::write(folder.path().join("server.properties"), file).unwrap();
+    let (_, said) = finish(&mut command);
+    assert_eq!(said.matches("listeners http://127.0.0.2:").count(), 5, "{said}");
 }
