@@ -1,0 +1,128 @@
+{{/* The limit leaves room for the suffixes of Services, and for the label with a pod's revision. */}}
+{{- define "headwater.name" -}}
+{{- $name := .Values.nameOverride | default .Release.Name -}}
+{{- if not (regexMatch "^[a-z][-a-z0-9]{0,49}$" $name) -}}
+{{- fail "the name must begin with a letter, and have at most 50 letters, digits and hyphens: set nameOverride" -}}
+{{- end -}}
+{{- $name -}}
+{{- end -}}
+
+{{/* Selectors cannot change, so these labels hold no version. */}}
+{{- define "headwater.selector" -}}
+app.kubernetes.io/name: headwater
+app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
+{{- end -}}
+
+{{/* The name of the headless Service. It works with any cluster domain. */}}
+{{- define "headwater.domain" -}}
+{{ include "headwater.name" . }}-nodes.{{ .Release.Namespace }}.svc
+{{- end -}}
+
+{{/* The first three nodes at a port. Takes the root and the port. */}}
+{{- define "headwater.servers" -}}
+{{- $root := first . -}}
+{{- range $id := until 3 -}}
+{{ if $id }},{{ end }}{{ include "headwater.name" $root }}-{{ $id }}.{{ include "headwater.domain" $root }}:{{ last $ }}
+{{- end -}}
+{{- end -}}
+
+{{/* The ports of the services that run, as JSON. */}}
+{{- define "headwater.servicePorts" -}}
+{{- $ports := dict "registry" 8081 "rest" 8082 "connect" 8083 "sql" 8088 "console" 9021 -}}
+{{- range .Values.without }}{{ $_ := unset $ports . }}{{ end -}}
+{{- toJson $ports -}}
+{{- end -}}
+
+{{/* The hosts of a generated certificate, separated by commas. localhost serves `kubectl port-forward`. */}}
+{{- define "headwater.hosts" -}}
+{{- $name := include "headwater.name" . -}}
+{{- $hosts := list "localhost" "127.0.0.1" (printf "*.%s" (include "headwater.domain" .)) -}}
+{{- range $service := list $name (printf "%s-nodes" $name) -}}
+{{- $short := printf "%s.%s" $service $.Release.Namespace -}}
+{{- $hosts = concat $hosts (list $service $short (printf "%s.svc" $short) (printf "%s.svc.cluster.local" $short)) -}}
+{{- end -}}
+{{- range .Values.external.nodes }}{{ $hosts = append $hosts .host }}{{ end -}}
+{{- concat $hosts .Values.tls.extraHosts | uniq | join "," -}}
+{{- end -}}
+
+{{/* Other hosts give a generated secret another name, which restarts the pods. */}}
+{{- define "headwater.tlsSecret" -}}
+{{- .Values.tls.secret | default (printf "%s-tls-%s" (include "headwater.name" .) (include "headwater.hosts" . | sha256sum | trunc 8)) -}}
+{{- end -}}
+
+{{- define "headwater.adminSecret" -}}
+{{- .Values.admin.secret | default (printf "%s-admin" (include "headwater.name" .)) -}}
+{{- end -}}
+
+{{/* A node's file. Takes the root and the node's id. */}}
+{{- define "headwater.properties" -}}
+{{- $root := first . -}}
+{{- $id := last . -}}
+{{- $values := $root.Values -}}
+{{- $host := printf "%s-%d.%s" (include "headwater.name" $root) $id (include "headwater.domain" $root) -}}
+{{- $isController := lt $id 3 -}}
+{{- $listeners := list "CLIENTS://:9092" "BROKERS://:9094" -}}
+{{- if $isController }}{{ $listeners = append $listeners "CONTROLLER://:9093" }}{{ end -}}
+{{- $advertised := join "," $listeners | replace "//" (printf "//%s" $host) -}}
+{{- if $values.external.type -}}
+{{- if ne (len $values.external.nodes) (int $values.replicas) -}}
+{{- fail (printf "external.nodes needs one entry for each of the %d replicas" (int $values.replicas)) -}}
+{{- end -}}
+{{- $external := index $values.external.nodes $id -}}
+{{- $listeners = append $listeners "EXTERNAL://:9095" -}}
+{{- $advertised = printf "%s,EXTERNAL://%s:%d" $advertised $external.host ($external.port | default 9095 | int) -}}
+{{- end -}}
+{{- $subject := ternary "CN=node" $values.tls.subject (empty $values.tls.secret) -}}
+{{- $superUsers := concat (list (printf "User:%s" $subject) (printf "User:%s" $values.admin.user)) ($values.superUsers | default list) -}}
+{{- $own := dict
+  "node.id" $id
+  "process.roles" (ternary "broker,controller" "broker" $isController)
+  "listeners" (join "," $listeners)
+  "advertised.listeners" $advertised
+  "listener.security.protocol.map" "CLIENTS:SASL_SSL,EXTERNAL:SASL_SSL,BROKERS:SSL,CONTROLLER:SSL"
+  "listener.name.brokers.ssl.client.auth" "required"
+  "listener.name.controller.ssl.client.auth" "required"
+  "inter.broker.listener.name" "BROKERS"
+  "controller.listener.names" "CONTROLLER"
+  "controller.quorum.bootstrap.servers" (include "headwater.servers" (list $root 9093))
+  "controller.quorum.auto.join.enable" $isController
+  "log.dirs" "/data/logs"
+  "authorizer.class.name" "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
+  "super.users" (join ";" $superUsers)
+  "metrics.listener" "0.0.0.0:9404"
+  "metrics.remote.changes" false
+  "services.host" "0.0.0.0"
+  "config.providers" "dir,env"
+  "config.providers.dir.class" "org.apache.kafka.common.config.provider.DirectoryConfigProvider"
+  "config.providers.env.class" "org.apache.kafka.common.config.provider.EnvVarConfigProvider"
+-}}
+{{- $own = merge $own (include "headwater.stores" $root | fromYaml) -}}
+{{- range $key, $_ := $values.config -}}
+{{- if or (hasKey $own $key) (has $key (list "broker.id" "controller.quorum.voters" "metadata.log.dir")) -}}
+{{- fail (printf "config: remove %s, because the chart controls it" $key) -}}
+{{- end -}}
+{{- end -}}
+{{- /* JSON's escapes are valid in a properties file, and JSON writes large integers without an exponent. */ -}}
+{{- range $settings := list $own $values.config -}}
+{{- range $key, $value := $settings }}
+{{ $key }}={{ toRawJson $value | trimPrefix "\"" | trimSuffix "\"" }}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
+{{/* The settings for the node's key and authority, as YAML. */}}
+{{- define "headwater.stores" -}}
+ssl.truststore.type: PEM
+ssl.truststore.location: /etc/headwater/tls/ca.crt
+ssl.keystore.type: PEM
+{{- if include "headwater.isCombined" . }}
+ssl.keystore.location: /etc/headwater/tls/tls-combined.pem
+{{- else }}
+ssl.keystore.key: ${dir:/etc/headwater/tls:tls.key}
+ssl.keystore.certificate.chain: ${dir:/etc/headwater/tls:tls.crt}
+{{- end }}
+{{- end -}}
+
+{{- define "headwater.isCombined" -}}
+{{- if or .Values.tls.combined (not .Values.tls.secret) }}true{{ end -}}
+{{- end -}}

@@ -1,0 +1,31 @@
+{{- $name := include "headwater.name" . -}}
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name | quote }}
+  labels: {{- include "headwater.selector" . | nindent 4 }}
+data:
+  {{- range $id := until (int .Values.replicas) }}
+  {{ $name }}-{{ $id }}.properties: {{ include "headwater.properties" (list $ $id) | trim | printf "%s\n" | toJson }}
+  {{- end }}
+  # With this profile, the command line in a pod acts as the node.
+  profiles.toml: |
+    current = "node"
+
+    [profiles.node]
+    bootstrap-server = "{{ include "headwater.servers" (list . 9094) }}"
+    {{- range $service, $port := pick (include "headwater.servicePorts" . | fromJson) "registry" "connect" "sql" }}
+    {{ $service }} = "https://{{ $name }}.{{ $.Release.Namespace }}.svc:{{ $port }}"
+    {{- end }}
+
+    [profiles.node.settings]
+    "security.protocol" = "SSL"
+    "ssl.truststore.type" = "PEM"
+    "ssl.truststore.location" = "/etc/headwater/tls/ca.crt"
+    {{- if include "headwater.isCombined" . }}
+    "ssl.keystore.type" = "PEM"
+    "ssl.keystore.location" = "/etc/headwater/tls/tls-combined.pem"
+    {{- else }}
+    "ssl.key.location" = "/etc/headwater/tls/tls.key"
+    "ssl.certificate.location" = "/etc/headwater/tls/tls.crt"
+    {{- end }}

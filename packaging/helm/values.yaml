@@ -1,0 +1,96 @@
+# docs/kubernetes.md explains the chart.
+
+# The start of each object's name. The default is the release's name.
+nameOverride: ""
+
+# Build the Containerfile's target `platform`, and push it to your registry.
+image:
+  repository: headwater-platform
+  # The default is the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of secrets.
+  pullSecrets: []
+
+# The first three nodes are also controllers. Drain a node before you lower this number.
+replicas: 3
+
+# Services to leave out: registry, connect, sql, rest, console.
+without: []
+
+# More lines for each node's file, such as `log.retention.hours: 72` or `console.read.only: true`.
+config:
+  sasl.enabled.mechanisms: SCRAM-SHA-512
+  connections.max.reauth.ms: 3600000
+
+# The first user. Only the cluster's first start reads the password.
+admin:
+  user: admin
+  # A secret with the key `password`, without spaces, commas and semicolons. By default the chart generates one.
+  secret: ""
+
+# More principals that ACLs do not restrict, such as User:ops.
+superUsers: []
+
+tls:
+  # A secret with the nodes' certificate, and their authority as `ca.crt`. By default the chart generates both.
+  secret: ""
+  # The subject of the certificate in that secret. It is a super user.
+  subject: CN=node
+  # true: that secret has the key and the certificate in `tls-combined.pem`, and nodes reload it when it changes.
+  # false: it has `tls.key` and `tls.crt`, and a renewal needs a restart.
+  combined: true
+  # More host names or IPv4 addresses for a generated certificate.
+  extraHosts: []
+
+# Kubernetes cannot change these after the installation.
+storage:
+  size: 100Gi
+  # The default is the cluster's default class.
+  className: ""
+
+# A memory limit would also bound the page cache.
+resources:
+  requests: {cpu: 500m, memory: 1Gi}
+
+# preferred: each pod gets its own machine if possible.
+# machines:  each pod must have its own machine.
+# zones:     the pods must also spread over zones, and the zone is the broker's rack. Needs Kubernetes 1.35.
+spread: preferred
+
+# Access for Kafka clients outside Kubernetes, through one Service for each node.
+external:
+  # NodePort or LoadBalancer. Empty turns it off.
+  type: ""
+  # The address that clients use for each node, in the order of the pods. A NodePort needs the port; otherwise it is 9095.
+  #   - {host: kafka-0.example, port: 30092, annotations: {}}
+  nodes: []
+  # For all of these Services.
+  annotations: {}
+
+metrics:
+  # Adds the prometheus.io annotations for the brokers' metrics to the pods.
+  annotations: true
+  # Needs the Prometheus operator.
+  serviceMonitor:
+    enabled: false
+    labels: {}
+    # A secret with the `username` and `password` of a Kafka user. With it, Prometheus also scrapes the services.
+    loginSecret: ""
+
+# On OpenShift, set fsGroup to null.
+podSecurityContext:
+  runAsNonRoot: true
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# These go into the pod as they are.
+podAnnotations: {}
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+serviceAccountName: ""
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
