@@ -54,7 +54,7 @@ fn the_reference_page_is_fresh_for_permissions() {
         ("REST proxy", routes_in_markdown(headwater_rest::internal::ROUTES)),
         ("Connect", routes_in_markdown(headwater_connect::internal::ROUTES)),
         ("SQL routes", routes_in_markdown(headwater_sql::internal::ROUTES)),
-        ("SQL statements", headwater_sql::internal::statements_in_markdown()),
+        ("SQL statements", headwater_sql::internal::statements_in_markdown().to_owned()),
         ("Console", routes_in_markdown(headwater_console::internal::ROUTES)),
     ];
     let sections = sections.map(|(title, table)| format!("\n## {title}\n\n{table}")).concat();
