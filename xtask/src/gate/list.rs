@@ -57,7 +57,7 @@ const IGNORED_TESTS: [(&str, &str, &[Input]); 16] = [
     ("MongoDB sink", "mongodb-sink", &[]),
     ("S3 sink", "s3-sink", &[]),
     ("search sink", "search-sink", &[]),
-    ("old connector data", "platform", &[]),
+    ("platform", "platform", &[Built("cli"), Files("docs/production.md")]),
     ("clients on Kafka", "client-tests", &[]),
     ("consumer on Kafka", "consumer", &[]),
     ("producer on Kafka", "producer", &[Files("crates/client/tests/fake/")]),
@@ -177,6 +177,13 @@ pub fn foreign() -> Result<Vec<Check>> {
         clients("console", prepared, browser).reads(&BROKER).reads(&PLATFORM).reads(&services),
     ];
 
+    let mut packaging = Command::new(root.join("packaging/check/run.py"));
+    packaging.arg(built.join("debug"));
+    let deployed = [Built("cli"), Files("packaging/"), Files("docs/containers.md")];
+    checks.push(
+        clients("packaging", prepared, packaging).reads(&[Built("platform")]).reads(&deployed),
+    );
+
     let mut others = chore(&["ignored-tests", "--no-build", "--except"])?;
     for (name, package, included) in IGNORED_TESTS {
         others.arg(package);
@@ -252,11 +259,11 @@ mod tests {
         assert_eq!(costly("crates/log/tests/crash/main.rs"), ["crash"]);
         assert_eq!(
             costly("crates/connectors/s3-sink/src/ledger.rs"),
-            ["S3 sink", "connectors-under-fire", "old connector data", "tutorial"]
+            ["S3 sink", "connectors-under-fire", "packaging", "platform", "tutorial"]
         );
         assert_eq!(
             costly("crates/sql/plan/src/lib.rs"),
-            ["console", "ksqlDB cases", "old connector data", "sql", "tutorial"]
+            ["console", "ksqlDB cases", "packaging", "platform", "sql", "tutorial"]
         );
         let of_log = costly("crates/log/src/lib.rs");
         for name in ["crash", "simulate 3", "chaos", "kcat", "sql", "clients on Kafka"] {
