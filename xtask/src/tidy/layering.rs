@@ -114,6 +114,7 @@ const EDGES: [(&str, &[&str]); 67] = [
             "service",
             "sql",
             "sql-test",
+            "types",
         ],
     ),
     ("headwater-connector", &["formats", "types"]),

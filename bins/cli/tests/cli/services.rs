@@ -97,7 +97,7 @@ impl Desk {
 
     /// Each expected text is the start of a finding's kind and subjects.
     async fn await_health(&self, options: &str, code: i32, expected: &[&str]) {
-        let began = Instant::now();
+        let (began, mut polls) = (Instant::now(), tokio::time::interval(POLL_INTERVAL));
         loop {
             let said = self.run(&format!("cluster health -o json {options}"), "");
             let report: Value = serde_json::from_str(&said.1).unwrap_or_default();
@@ -110,7 +110,7 @@ impl Desk {
                 return;
             }
             assert!(began.elapsed() < PATIENCE, "expected {expected:?}: {said:?}");
-            tokio::time::sleep(POLL_INTERVAL).await;
+            polls.tick().await;
         }
     }
 
@@ -123,7 +123,7 @@ impl Desk {
         wanted.retain(|name| is_of_services(name) && !name.starts_with("headwater_platform_"));
         assert!(wanted.len() > 10, "{wanted:?}");
         let tls = Security::from_properties(self.security.client_properties("admin")).unwrap();
-        let began = Instant::now();
+        let (began, mut polls) = (Instant::now(), tokio::time::interval(POLL_INTERVAL));
         while !wanted.is_empty() {
             assert!(began.elapsed() < PATIENCE, "no service has {wanted:?}");
             for url in urls {
@@ -134,7 +134,7 @@ impl Desk {
                 let served = served_names(&page);
                 wanted.retain(|name| !served.contains(name));
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
+            polls.tick().await;
         }
     }
 }

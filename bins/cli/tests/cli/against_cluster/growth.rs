@@ -30,6 +30,7 @@ async fn three_nodes_grow_the_topics_of_one_to_their_factors() {
         AdminClient::from_properties([("bootstrap.servers", cluster.0.bootstrap())]).unwrap();
     let mut nodes = [1, 2, 3].map(|id| Grower::new(BrokerId(id), topics.clone()));
     let (mut grown, began) = (BTreeMap::new(), Instant::now());
+    let mut polls = tokio::time::interval(Duration::from_millis(200));
     while grown.len() < 6 {
         assert!(began.elapsed() < Duration::from_secs(120), "{grown:?}");
         for node in &mut nodes {
@@ -37,7 +38,7 @@ async fn three_nodes_grow_the_topics_of_one_to_their_factors() {
                 grown.insert((one.topic, one.partition), one.replicas);
             }
         }
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        polls.tick().await;
     }
     cluster.json("cluster health --wait");
     cluster.json("partition reassign --execute");
