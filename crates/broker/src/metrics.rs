@@ -13,9 +13,9 @@ use crate::latency::{Latencies, MEASURED};
 use crate::metric_help::help;
 use crate::process;
 use crate::shared::Shared;
+use headwater_client::internal::Page;
 use headwater_node::{GroupStatuses, OffsetStatus, Outbox, PartitionStatus};
 use std::collections::BTreeMap;
-use std::fmt::Write;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -89,7 +89,8 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     requests(&mut page, shared);
     latencies(&mut page, shared);
     process(&mut page, shared);
-    page.text
+    page.describe(help);
+    page.to_string()
 }
 
 type Statuses = [(Arc<str>, headwater_types::PartitionIndex, PartitionStatus)];
@@ -102,11 +103,10 @@ fn topics(page: &mut Page, statuses: &Statuses) {
         by_topic.entry(topic).or_default().add(status);
     }
     for (index, (name, total)) in all.figures().into_iter().enumerate() {
-        page.head(name, "counter");
-        page.line(name, &[], total);
+        page.add(name, &[], total);
         for (topic, sums) in &by_topic {
             if let Some((_, value)) = sums.figures().get(index) {
-                page.line(name, &[("topic", topic)], *value);
+                page.add(name, &[("topic", topic)], *value);
             }
         }
     }
@@ -129,11 +129,11 @@ fn partitions(page: &mut Page, statuses: &Statuses) {
         }),
     ];
     for (name, figure) in figures {
-        page.head(name, "gauge");
+        let family = page.family(name);
         for (topic, partition, status) in statuses {
             if let Some(value) = figure(status) {
                 let partition = partition.to_string();
-                page.line(name, &[("topic", topic), ("partition", &partition)], value);
+                family.add(&[("topic", topic), ("partition", &partition)], value);
             }
         }
     }
@@ -154,16 +154,12 @@ fn cluster(page: &mut Page, shared: &Shared, statuses: &Statuses) {
         ("kafka_server_fetchsessioncache_numincrementalfetchsessions", sessions),
         ("kafka_server_fetchsessioncache_numincrementalfetchpartitionscached", session_partitions),
     ] {
-        page.head(name, "gauge");
-        page.line(name, &[], value);
+        page.add(name, &[], value);
     }
-    let name = "headwater_log_scrubbed_bytes_total";
-    page.head(name, "counter");
-    page.line(name, &[], shared.node.scrubbed_bytes());
+    page.add("headwater_log_scrubbed_bytes_total", &[], shared.node.scrubbed_bytes());
     let name = "kafka_log_logmanager_offlinelogdirectorycount";
     let failed = shared.node.folders().iter().filter(|folder| folder.has_failed()).count();
-    page.head(name, "gauge");
-    page.line(name, &[], failed);
+    page.add(name, &[], failed);
     space(page, shared);
 }
 
@@ -175,15 +171,13 @@ fn space(page: &mut Page, shared: &Shared) {
         Some((folder.path().display().to_string(), space))
     });
     let known: Vec<_> = known.collect();
-    let name = "headwater_log_dir_total_bytes";
-    page.head(name, "gauge");
+    let family = page.family("headwater_log_dir_total_bytes");
     for (path, space) in &known {
-        page.line(name, &[("logdirectory", path)], space.total_bytes);
+        family.add(&[("logdirectory", path)], space.total_bytes);
     }
-    let name = "headwater_log_dir_usable_bytes";
-    page.head(name, "gauge");
+    let family = page.family("headwater_log_dir_usable_bytes");
     for (path, space) in &known {
-        page.line(name, &[("logdirectory", path)], space.usable_bytes);
+        family.add(&[("logdirectory", path)], space.usable_bytes);
     }
 }
 
@@ -202,8 +196,7 @@ fn cleaning(page: &mut Page, shared: &Shared) {
         ("kafka_log_logcleaner_max_compaction_delay_secs", figures.overdue_ms_max / 1_000),
         ("kafka_log_logcleaner_deadthreadcount", figures.dead),
     ] {
-        page.head(name, "gauge");
-        page.line(name, &[], value);
+        page.add(name, &[], value);
     }
     let folders = shared.node.folders();
     let (mut counts, mut bytes) = (vec![0; folders.len()], vec![0; folders.len()]);
@@ -223,10 +216,10 @@ fn cleaning(page: &mut Page, shared: &Shared) {
         ("kafka_log_logcleanermanager_uncleanable_partitions_count", counts),
         ("kafka_log_logcleanermanager_uncleanable_bytes", bytes),
     ] {
-        page.head(name, "gauge");
+        let family = page.family(name);
         for (folder, sum) in folders.iter().zip(sums) {
             let path = folder.path().display().to_string();
-            page.line(name, &[("logdirectory", &path)], sum);
+            family.add(&[("logdirectory", &path)], sum);
         }
     }
 }
@@ -236,17 +229,15 @@ type OffsetFigure = fn(&OffsetStatus) -> Option<i64>;
 
 /// Groups under the names of the usual exporters of lag, and counts under those of Kafka's beans.
 fn groups(page: &mut Page, statuses: &GroupStatuses) {
-    let name = "kafka_consumergroup_members";
-    page.head(name, "gauge");
+    let family = page.family("kafka_consumergroup_members");
     for group in &statuses.groups {
-        page.line(name, &[("consumergroup", &group.group)], group.members);
+        family.add(&[("consumergroup", &group.group)], group.members);
     }
-    let name = "headwater_consumergroup_info";
-    page.head(name, "gauge");
+    let family = page.family("headwater_consumergroup_info");
     for group in &statuses.groups {
         let labels =
             [("consumergroup", &*group.group), ("type", group.kind), ("state", group.state)];
-        page.line(name, &labels, 1);
+        family.add(&labels, 1);
     }
     let with_offsets =
         || statuses.groups.iter().filter_map(|group| Some((&group.group, group.offsets.as_ref()?)));
@@ -255,7 +246,7 @@ fn groups(page: &mut Page, statuses: &GroupStatuses) {
         ("kafka_consumergroup_lag", |offset| offset.lag),
     ];
     for (name, figure) in figures {
-        page.head(name, "gauge");
+        let family = page.family(name);
         for (group, offset) in
             with_offsets().flat_map(|(group, offsets)| offsets.iter().map(move |one| (group, one)))
         {
@@ -266,15 +257,14 @@ fn groups(page: &mut Page, statuses: &GroupStatuses) {
                     ("topic", &offset.topic),
                     ("partition", &partition),
                 ];
-                page.line(name, &labels, value);
+                family.add(&labels, value);
             }
         }
     }
-    let name = "kafka_consumergroup_lag_sum";
-    page.head(name, "gauge");
+    let family = page.family("kafka_consumergroup_lag_sum");
     for (group, offsets) in with_offsets() {
         let sum: i64 = offsets.iter().filter_map(|offset| offset.lag).sum();
-        page.line(name, &[("consumergroup", group)], sum);
+        family.add(&[("consumergroup", group)], sum);
     }
     // These are of Kafka's older coordinator, which knows the classic protocol alone.
     let classic = || statuses.counts.iter().filter(|((kind, _), _)| *kind == "classic");
@@ -296,57 +286,45 @@ fn groups(page: &mut Page, statuses: &GroupStatuses) {
             count("CompletingRebalance"),
         ),
     ] {
-        page.head(name, "gauge");
-        page.line(name, &[], value);
+        page.add(name, &[], value);
     }
-    let name = "kafka_server_group_coordinator_metrics_group_count";
-    page.head(name, "gauge");
+    let family = page.family("kafka_server_group_coordinator_metrics_group_count");
     for protocol in ["classic", "consumer", "streams"] {
         let of_type = statuses.counts.iter().filter(|((kind, _), _)| *kind == protocol);
         let count: usize = of_type.map(|(_, count)| count).sum();
-        page.line(name, &[("protocol", protocol)], count);
+        family.add(&[("protocol", protocol)], count);
     }
 }
 
 fn requests(page: &mut Page, shared: &Shared) {
-    let name = "kafka_network_requestmetrics_requests_total";
-    page.head(name, "counter");
+    let family = page.family("kafka_network_requestmetrics_requests_total");
     for (api, version, count) in shared.node.request_counts_by_version() {
         let version = version.to_string();
-        page.line(name, &[("request", api), ("version", &version)], count);
+        family.add(&[("request", api), ("version", &version)], count);
         // Kafka tells consumers' fetches from followers'. There are only consumers yet.
         if api == "Fetch" {
-            page.line(name, &[("request", "FetchConsumer"), ("version", &version)], count);
+            family.add(&[("request", "FetchConsumer"), ("version", &version)], count);
         }
     }
-    let name = "kafka_network_requestmetrics_errors_total";
-    page.head(name, "counter");
+    let family = page.family("kafka_network_requestmetrics_errors_total");
     for (api, error, count) in shared.node.error_counts() {
-        page.line(name, &[("request", api), ("error", error)], count);
+        family.add(&[("request", api), ("error", error)], count);
     }
-    let name = "headwater_network_refused_connections_total";
-    page.head(name, "counter");
-    page.line(name, &[], shared.refused.load(Relaxed));
-    let name = "headwater_topic_auto_creation_failures_total";
-    page.head(name, "counter");
-    page.line(name, &[], shared.uncreated.load(Relaxed));
-    let name = "kafka_network_requestchannel_requestqueuesize";
-    page.head(name, "gauge");
-    page.line(name, &[], 0);
+    page.add("headwater_network_refused_connections_total", &[], shared.refused.load(Relaxed));
+    page.add("headwater_topic_auto_creation_failures_total", &[], shared.uncreated.load(Relaxed));
+    page.add("kafka_network_requestchannel_requestqueuesize", &[], 0);
     // One thread does for a connection what two pools do in Kafka.
     let idle = shared.idleness.share(Duration::from_micros(shared.clock.elapsed_us()));
     for name in [
         "kafka_network_socketserver_networkprocessoravgidle_percent",
         "kafka_server_kafkarequesthandlerpool_requesthandleravgidle_percent",
     ] {
-        page.head(name, "gauge");
-        page.line(name, &[], idle);
+        page.add(name, &[], idle);
     }
-    let name = "kafka_server_socketservermetrics_connection_count";
-    page.head(name, "gauge");
+    let family = page.family("kafka_server_socketservermetrics_connection_count");
     for (worker, load) in shared.loads.iter().enumerate() {
         let worker = worker.to_string();
-        page.line(name, &[("networkprocessor", &worker)], load.load(Relaxed));
+        family.add(&[("networkprocessor", &worker)], load.load(Relaxed));
     }
 }
 
@@ -374,99 +352,37 @@ fn latencies(page: &mut Page, shared: &Shared) {
                 .filter_map(move |(api, all)| Some((*api, all.count, all.measured.get(of)?)))
         };
         let name = format!("kafka_network_requestmetrics_{measured}");
-        page.head(&name, "gauge");
+        let family = page.family(&name);
         for (api, _, measured) in told() {
             for (quantile, share) in QUANTILES {
                 let labels = [("request", api), ("quantile", quantile)];
-                page.line(&name, &labels, measured.quantile_ms(share));
+                family.add(&labels, measured.quantile_ms(share));
             }
         }
-        let mean = format!("{name}_mean");
-        page.head(&mean, "gauge");
+        let family = page.family(&format!("{name}_mean"));
         for (api, _, measured) in told() {
-            page.line(&mean, &[("request", api)], measured.mean_ms);
+            family.add(&[("request", api)], measured.mean_ms);
         }
-        let count = format!("{name}_count");
-        page.head(&count, "counter");
+        let family = page.family(&format!("{name}_count")).kind("counter");
         for (api, answered, _) in told() {
-            page.line(&count, &[("request", api)], answered);
+            family.add(&[("request", api)], answered);
         }
     }
-    let name = "kafka_server_delayedoperationpurgatory_purgatorysize";
-    page.head(name, "gauge");
+    let family = page.family("kafka_server_delayedoperationpurgatory_purgatorysize");
     for operation in ["Produce", "Fetch"] {
         let waiting = summaries.iter().find(|(api, _)| *api == operation);
         let waiting = waiting.map_or(0, |(_, summary)| summary.waiting);
-        page.line(name, &[("delayedOperation", operation)], waiting);
+        family.add(&[("delayedOperation", operation)], waiting);
     }
 }
 
 fn process(page: &mut Page, shared: &Shared) {
-    let name = "kafka_server_kafkaserver_brokerstate";
-    page.head(name, "gauge");
     // Kafka's number of a broker that serves.
-    page.line(name, &[], 3);
-    for (name, kind, value) in process::figures() {
-        page.head(name, kind);
-        page.line(name, &[], value);
+    page.add("kafka_server_kafkaserver_brokerstate", &[], 3);
+    for (name, value) in process::figures() {
+        page.add(name, &[], value);
     }
-    let name = "process_start_time_seconds";
-    page.head(name, "gauge");
-    page.line(name, &[], shared.clock.started_ms() as f64 / 1e3);
-    let name = "process_uptime_seconds";
-    page.head(name, "gauge");
-    page.line(name, &[], shared.clock.monotonic_ms() / 1000);
-    let name = "headwater_build_info";
-    page.head(name, "gauge");
-    page.line(name, &[("version", env!("CARGO_PKG_VERSION"))], 1);
-}
-
-/// A page of the text format in the making.
-#[derive(Default)]
-struct Page {
-    text: String,
-}
-
-impl Page {
-    fn head(&mut self, name: &str, kind: &str) {
-        // Writing to a String cannot fail.
-        if let Some(help) = help(name) {
-            let _ = writeln!(self.text, "# HELP {name} {help}");
-        }
-        let _ = writeln!(self.text, "# TYPE {name} {kind}");
-    }
-
-    fn line(&mut self, name: &str, labels: &[(&str, &str)], value: impl std::fmt::Display) {
-        self.text.push_str(name);
-        for (index, (label, text)) in labels.iter().enumerate() {
-            let open = if index == 0 { '{' } else { ',' };
-            let _ = write!(self.text, "{open}{label}=\"{}\"", escaped(text));
-        }
-        if !labels.is_empty() {
-            self.text.push('}');
-        }
-        let _ = writeln!(self.text, " {value}");
-    }
-}
-
-fn escaped(text: &str) -> String {
-    text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_line_is_of_the_text_format() {
-        let mut page = Page::default();
-        page.head("process_max_fds", "gauge");
-        let told = "# HELP process_max_fds Files and connections that this process may have open.\n\
-                    # TYPE process_max_fds gauge\n";
-        assert_eq!(std::mem::take(&mut page.text), told);
-        page.head("a", "gauge");
-        page.line("a", &[], 1);
-        page.line("a", &[("topic", "x\"y"), ("partition", "0")], 2.5);
-        assert_eq!(page.text, "# TYPE a gauge\na 1\na{topic=\"x\\\"y\",partition=\"0\"} 2.5\n");
-    }
+    page.add("process_start_time_seconds", &[], shared.clock.started_ms() as f64 / 1e3);
+    page.add("process_uptime_seconds", &[], shared.clock.monotonic_ms() / 1000);
+    page.add("headwater_build_info", &[("version", env!("CARGO_PKG_VERSION"))], 1);
 }

@@ -4,27 +4,24 @@ use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use std::fs;
 
-/// One figure: its name in Prometheus' own client libraries, whether it only grows, and its value.
-pub(crate) type Figure = (&'static str, &'static str, f64);
+/// One figure: its name in Prometheus' own client libraries, and its value.
+pub(crate) type Figure = (&'static str, f64);
 
 /// The figures that this system gives; Linux gives all of them.
 pub(crate) fn figures() -> Vec<Figure> {
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
-    let mut figures = vec![(
-        "process_cpu_seconds_total",
-        "counter",
-        cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9,
-    )];
+    let mut figures =
+        vec![("process_cpu_seconds_total", cpu.tv_sec as f64 + cpu.tv_nsec as f64 / 1e9)];
     if let Some([virtual_bytes, resident_bytes]) = memory_bytes() {
-        figures.push(("process_virtual_memory_bytes", "gauge", virtual_bytes));
-        figures.push(("process_resident_memory_bytes", "gauge", resident_bytes));
+        figures.push(("process_virtual_memory_bytes", virtual_bytes));
+        figures.push(("process_resident_memory_bytes", resident_bytes));
     }
     if let Ok(open) = fs::read_dir("/dev/fd") {
         // The folder itself is open, too, while it is read.
-        figures.push(("process_open_fds", "gauge", open.count().saturating_sub(1) as f64));
+        figures.push(("process_open_fds", open.count().saturating_sub(1) as f64));
     }
     if let Some(limit) = getrlimit(Resource::Nofile).current {
-        figures.push(("process_max_fds", "gauge", limit as f64));
+        figures.push(("process_max_fds", limit as f64));
     }
     figures
 }
@@ -46,6 +43,6 @@ mod tests {
     fn linux_gives_every_figure() {
         let figures = figures();
         assert_eq!(figures.len(), 5, "{figures:?}");
-        assert!(figures.iter().all(|(_, _, value)| *value > 0.0), "{figures:?}");
+        assert!(figures.iter().all(|(_, value)| *value > 0.0), "{figures:?}");
     }
 }

@@ -39,6 +39,7 @@ pub mod core;
 pub mod metrics;
 #[cfg(feature = "net")]
 mod net;
+mod prometheus;
 pub mod typed;
 
 pub use crate::core::{
@@ -59,6 +60,12 @@ pub use headwater_types::{
 };
 #[cfg(feature = "net")]
 pub use net::*;
+
+/// For the other crates of Headwater. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::prometheus::{CONTENT_TYPE as METRICS_CONTENT_TYPE, Family, Page};
+}
 
 /// The snippets for people are compiled like all others.
 #[cfg(all(doctest, feature = "net"))]

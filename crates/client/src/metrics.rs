@@ -15,7 +15,7 @@
 //! # }
 //! ```
 
-use std::collections::BTreeMap;
+use crate::prometheus::Page;
 use std::fmt;
 use std::ops::Deref;
 
@@ -87,30 +87,14 @@ impl IntoIterator for Metrics {
 
 impl fmt::Display for Metrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Those of one name must stand together, whatever clients they are from.
-        let mut named: BTreeMap<String, Vec<&Metric>> = BTreeMap::new();
+        let mut page = Page::default();
         for metric in &self.0 {
-            named.entry(metric.prometheus_name()).or_default().push(metric);
+            let names: Vec<_> = metric.labels.iter().map(|it| it.0.replace('-', "_")).collect();
+            let values = metric.labels.iter().map(|it| it.1.as_str());
+            let labels: Vec<_> = names.iter().map(String::as_str).zip(values).collect();
+            page.family(&metric.prometheus_name()).help(metric.help).add(&labels, metric.value);
         }
-        for (name, metrics) in named {
-            let first = metrics.first();
-            let help = first.map_or("", |metric| metric.help);
-            let is_counter = first.is_some_and(|metric| metric.is_counter());
-            writeln!(f, "# HELP {name} {help}")?;
-            writeln!(f, "# TYPE {name} {}", if is_counter { "counter" } else { "gauge" })?;
-            for metric in metrics {
-                f.write_str(&name)?;
-                for (at, (label, value)) in metric.labels.iter().enumerate() {
-                    let value =
-                        value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
-                    let before = if at == 0 { '{' } else { ',' };
-                    write!(f, "{before}{}=\"{value}\"", label.replace('-', "_"))?;
-                }
-                let end = if metric.labels.is_empty() { "" } else { "}" };
-                writeln!(f, "{end} {}", metric.value)?;
-            }
-        }
-        Ok(())
+        fmt::Display::fmt(&page, f)
     }
 }
 

@@ -1,12 +1,10 @@
 //! Counts the answers, and writes the counts in Prometheus' text format.
 
 use axum::http::StatusCode;
-use std::fmt::{self, Write};
+use headwater_client::internal::Page;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
-
-pub(crate) const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 
 const FIRST_STATUS: usize = 100;
 const STATUS_COUNT: usize = 500;
@@ -45,44 +43,35 @@ impl Metrics {
         self.total_us.fetch_add(us, Relaxed);
     }
 
-    pub fn write(&self, service: &str, gauges: &Gauges, out: &mut String) -> fmt::Result {
-        let begin = |out: &mut String, name: &str, kind: &str, help: &str| {
-            let name = format!("headwater_http_{name}");
-            writeln!(out, "# HELP {name} {help}\n# TYPE {name} {kind}").map(|()| name)
-        };
-        let label = format!("service={service:?}");
-
-        let name = begin(out, "requests_total", "counter", "Answered requests, by status.")?;
+    pub fn page(&self, service: &str, gauges: &Gauges) -> Page {
+        let (mut page, service) = (Page::default(), ("service", service));
+        let requests =
+            page.family("headwater_http_requests_total").help("Answered requests, by status.");
         for (status, count) in (FIRST_STATUS..).zip(&self.by_status) {
             let count = count.load(Relaxed);
             if count > 0 {
-                writeln!(out, "{name}{{{label},status=\"{status}\"}} {count}")?;
+                requests.add(&[service, ("status", status.to_string().as_str())], count);
             }
         }
 
-        let help = "The time from the head of a request to the head of its answer.";
-        let name = begin(out, "request_duration_seconds", "histogram", help)?;
+        let times = page.family("headwater_http_request_duration_seconds").kind("histogram");
+        times.help("The time from the head of a request to the head of its answer.");
         let seconds = |us: u64| us as f64 / 1e6;
         let ends = BUCKETS_US.iter().map(|us| seconds(*us).to_string()).chain(["+Inf".into()]);
         let mut count = 0;
         for (end, bucket) in ends.zip(&self.by_time) {
             count += bucket.load(Relaxed);
-            writeln!(out, "{name}_bucket{{{label},le=\"{end}\"}} {count}")?;
+            times.add_with_suffix("_bucket", &[service, ("le", end.as_str())], count);
         }
-        writeln!(out, "{name}_sum{{{label}}} {}", seconds(self.total_us.load(Relaxed)))?;
-        writeln!(out, "{name}_count{{{label}}} {count}")?;
+        times.add_with_suffix("_sum", &[service], seconds(self.total_us.load(Relaxed)));
+        times.add_with_suffix("_count", &[service], count);
 
-        for (name, help, value) in [
-            ("connections", "Open connections.", gauges.connections),
-            (
-                "buffered_body_bytes",
-                "Memory that large request bodies hold.",
-                gauges.buffered_bytes,
-            ),
-        ] {
-            let name = begin(out, name, "gauge", help)?;
-            writeln!(out, "{name}{{{label}}} {value}")?;
-        }
-        Ok(())
+        page.family("headwater_http_connections")
+            .help("Open connections.")
+            .add(&[service], gauges.connections);
+        page.family("headwater_http_buffered_body_bytes")
+            .help("Memory that large request bodies hold.")
+            .add(&[service], gauges.buffered_bytes);
+        page
     }
 }

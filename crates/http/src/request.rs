@@ -4,7 +4,7 @@ use crate::access::{self, Entry, PeerAddress, WHOAMI};
 use crate::connection::Caller;
 use crate::limits;
 use crate::login::Denied;
-use crate::metrics::{self, Gauges};
+use crate::metrics::Gauges;
 use crate::pieces::Pieces;
 use crate::server::{Shared, cut_off};
 use axum::body::Body;
@@ -12,6 +12,7 @@ use axum::extract::{DefaultBodyLimit, Request};
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use headwater_client::internal::METRICS_CONTENT_TYPE;
 use headwater_security::Principal;
 use hyper::body::{Body as _, Incoming};
 use std::borrow::Cow;
@@ -218,9 +219,7 @@ fn all_metrics(shared: &Shared) -> Response {
         connections: shared.settings.limits.connections - shared.places.available_permits(),
         buffered_bytes: shared.budget.used(),
     };
-    let mut page = String::new();
-    // Writing to a string cannot fail.
-    let _ = shared.metrics.write(shared.service.name, &gauges, &mut page);
+    let mut page = shared.metrics.page(shared.service.name, &gauges).to_string();
     (shared.service.metrics)(&mut page);
-    ([(header::CONTENT_TYPE, metrics::CONTENT_TYPE)], page).into_response()
+    ([(header::CONTENT_TYPE, METRICS_CONTENT_TYPE)], page).into_response()
 }

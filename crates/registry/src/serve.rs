@@ -10,10 +10,10 @@ use axum::body::Body;
 use axum::http::request::Parts;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::Response;
+use headwater_client::internal::Page;
 use headwater_http::internal::{AUTHORIZATION_ENABLED, Authorizer, Permissions};
 use headwater_http::{Forwarder, Service, is_forwarded};
 use serde_json::json;
-use std::fmt::Write;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -46,7 +46,7 @@ impl Handler {
         Service::new("registry", router)
             .guarded_by_path(authorizer, ROUTES, canonical_path)
             .ready(move || for_ready.obstacle().map_or(Ok(()), Err))
-            .metrics(move |out| write_metrics(&for_metrics, out))
+            .metrics(move |out| out.push_str(&metrics(&for_metrics).to_string()))
             .errors(|status, message| error_answer(status, status.as_u16(), message))
     }
 
@@ -248,8 +248,8 @@ fn json_answer(status: StatusCode, body: Vec<u8>) -> Response {
     response
 }
 
-fn write_metrics(shared: &Shared, out: &mut String) {
-    let store = shared.store();
+fn metrics(shared: &Shared) -> Page {
+    let (store, mut page) = (shared.store(), Page::default());
     let has_leader = matches!(*shared.role.borrow(), Role::Leader | Role::Follower(_));
     let highest_id = store.highest_ids().map(|(_, id)| id).fold(0, i32::max);
     for (name, value, help) in [
@@ -269,8 +269,7 @@ fn write_metrics(shared: &Shared, out: &mut String) {
             "1 if the topic would delete schemas, or has lost some.",
         ),
     ] {
-        let name = format_args!("headwater_registry_{name}");
-        // A write to a string cannot fail.
-        let _ = writeln!(out, "# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}");
+        page.family(&format!("headwater_registry_{name}")).help(help).add(&[], value);
     }
+    page
 }

@@ -12,10 +12,11 @@ use crate::v3;
 use axum::response::IntoResponse;
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
+use headwater_client::internal::Page;
 use headwater_http::internal::Authorizer;
 use headwater_http::{Endpoint, Server, Service};
 use headwater_producer::Producer;
-use std::fmt::{self, Display, Write};
+use std::fmt::{self, Display};
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -143,21 +144,18 @@ fn service(shared: &Arc<Shared>) -> Service {
         .guarded(shared.authorizer.clone(), ROUTES)
         .in_pieces(|path| v3::has(path) && path.trim_end_matches('/').ends_with("/records"))
         .errors(|status, text| Refusal::of_server(status, text).into_response())
-        .metrics(move |page| metrics(&counted, page))
+        .metrics(move |out| out.push_str(&metrics(&counted)))
 }
 
-fn metrics(shared: &Shared, page: &mut String) {
-    let readers = shared.config.readers_max - shared.readers.available_permits();
-    let gauges = [
-        ("consumer_instances", "Consumer instances of version 2.", shared.instances.count()),
-        ("stream_readers", "Open streams of records.", readers),
-    ];
-    for (name, help, value) in gauges {
-        let name = format!("headwater_rest_{name}");
-        // Writing to a string cannot fail.
-        let _ = writeln!(page, "# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}");
-    }
-    let _ = write!(page, "{}", shared.producer.metrics());
+fn metrics(shared: &Shared) -> String {
+    let mut page = Page::default();
+    page.family("headwater_rest_consumer_instances")
+        .help("Consumer instances of version 2.")
+        .add(&[], shared.instances.count());
+    page.family("headwater_rest_stream_readers")
+        .help("Open streams of records.")
+        .add(&[], shared.config.readers_max - shared.readers.available_permits());
+    format!("{page}{}", shared.producer.metrics())
 }
 
 impl fmt::Debug for RestProxy {

@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
+use headwater_client::internal::METRICS_CONTENT_TYPE;
 use headwater_node::{CompactError, Outbox};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,8 +19,6 @@ use tokio::sync::Semaphore;
 const BODY_BYTES_MAX: usize = 4096;
 /// An order may name its node in this header, as `CLUSTER_ID/NODE_ID`. Other nodes refuse it then.
 const MEANT_NODE: &str = "headwater-node";
-/// The content type of Prometheus' text format.
-const METRICS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 const NOT_JOINED: &str = "the node has not joined its cluster yet\n";
 
 type Answer = (StatusCode, String);
@@ -51,7 +50,7 @@ pub(super) fn router(shared: Arc<Shared>, log_level: LogLevel) -> Router {
 
 async fn all_metrics(State(Port { shared, locking, .. }): State<Port>) -> impl IntoResponse {
     let page = aside(&locking, move || text(StatusCode::OK, metrics::render(&shared))).await;
-    ([(header::CONTENT_TYPE, METRICS_TYPE)], page)
+    ([(header::CONTENT_TYPE, METRICS_CONTENT_TYPE)], page)
 }
 
 async fn ready(State(Port { shared, readiness, .. }): State<Port>) -> Answer {

@@ -4,11 +4,6 @@ use super::Page;
 use crate::shared::Shared;
 
 pub(super) fn render(page: &mut Page, shared: &Shared) {
-    for (name, kind, value) in [
-        ("headwater_acl_denials_total", "counter", shared.node.denied_accesses().total()),
-        ("headwater_acls", "gauge", shared.node.view().image.acls().len() as u64),
-    ] {
-        page.head(name, kind);
-        page.line(name, &[], value);
-    }
+    page.add("headwater_acl_denials_total", &[], shared.node.denied_accesses().total());
+    page.add("headwater_acls", &[], shared.node.view().image.acls().len());
 }

@@ -17,10 +17,9 @@ const COUNTERS: [(&str, Counter); 5] = [
 
 pub(super) fn render(page: &mut Page, shared: &Shared) {
     for (metric, counter) in COUNTERS {
-        // Prometheus wants the name of a counter to end so.
-        page.head(metric, if metric.ends_with("_total") { "counter" } else { "gauge" });
+        let family = page.family(metric);
         for (name, listener) in shared.logins.all() {
-            page.line(metric, &[("listener", name)], counter(listener).load(Ordering::Relaxed));
+            family.add(&[("listener", name)], counter(listener).load(Ordering::Relaxed));
         }
     }
 }

@@ -33,13 +33,13 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
             continue;
         }
         let Some([rate, delay]) = names(key) else { continue };
-        page.head(rate, "gauge");
+        let family = page.family(rate);
         for (entity, usage) in &usages {
-            page.line(rate, &labels(entity), usage.rate);
+            family.add(&labels(entity), usage.rate);
         }
-        page.head(delay, "gauge");
+        let family = page.family(delay);
         for (entity, usage) in &usages {
-            page.line(delay, &labels(entity), usage.delay_ms);
+            family.add(&labels(entity), usage.delay_ms);
         }
     }
 }

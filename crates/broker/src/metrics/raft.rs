@@ -20,8 +20,7 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
         ("kafka_server_raftmetrics_number_of_voters", count(quorum.voters.len())),
         ("kafka_server_raftmetrics_uncommitted_voter_change", own.is_changing_members.into()),
     ] {
-        page.head(name, "gauge");
-        page.line(name, &[], value);
+        page.add(name, &[], value);
     }
     let timings = controller.timings();
     for (name, value) in [
@@ -31,13 +30,8 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
         ("kafka_server_raftmetrics_election_latency_avg", timings.election_mean_ms),
         ("kafka_server_raftmetrics_election_latency_max", timings.election_max_ms),
     ] {
-        page.head(name, "gauge");
-        page.line(name, &[], value);
+        page.add(name, &[], value);
     }
-    let state = "kafka_server_raftmetrics_current_state";
-    page.head(state, "gauge");
-    page.line(state, &[("current_state", own.state)], 1);
-    let refused = "headwater_controller_refused_inputs_total";
-    page.head(refused, "counter");
-    page.line(refused, &[], controller.refused_inputs());
+    page.add("kafka_server_raftmetrics_current_state", &[("current_state", own.state)], 1);
+    page.add("headwater_controller_refused_inputs_total", &[], controller.refused_inputs());
 }

@@ -36,8 +36,7 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
         ("kafka_server_replicamanager_atminisrpartitioncount", counts.at_min),
         ("kafka_server_replicamanager_reassigningpartitions", counts.reassigning),
     ] {
-        page.head(name, "gauge");
-        page.line(name, &[], value);
+        page.add(name, &[], value);
     }
     let changes = &shared.applier.replica_changes;
     for (name, value) in [
@@ -48,8 +47,7 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
             &changes.unclean_elections,
         ),
     ] {
-        page.head(name, "counter");
-        page.line(name, &[], value.load(Relaxed));
+        page.add(name, &[], value.load(Relaxed));
     }
     copying(page, shared);
 }
@@ -62,13 +60,12 @@ fn copying(page: &mut Page, shared: &Shared) {
         bytes_out += counters.bytes_out;
         lag_max = lag_max.max(partition.follower_lag());
     }
-    for (name, kind, value) in [
-        ("kafka_server_brokertopicmetrics_replicationbytesin_total", "counter", bytes_in),
-        ("kafka_server_brokertopicmetrics_replicationbytesout_total", "counter", bytes_out),
-        ("kafka_server_replicafetchermanager_maxlag", "gauge", lag_max.unwrap_or(0)),
+    for (name, value) in [
+        ("kafka_server_brokertopicmetrics_replicationbytesin_total", bytes_in),
+        ("kafka_server_brokertopicmetrics_replicationbytesout_total", bytes_out),
+        ("kafka_server_replicafetchermanager_maxlag", lag_max.unwrap_or(0)),
     ] {
-        page.head(name, kind);
-        page.line(name, &[], value);
+        page.add(name, &[], value);
     }
 }
 

@@ -27,8 +27,7 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
             verifications.sum_ms as f64 / verifications.count.max(1) as f64,
         ),
     ] {
-        page.head(name, "gauge");
-        page.line(name, &[], value);
+        page.add(name, &[], value);
     }
     for (name, value) in [
         ("kafka_server_addpartitionstotxnmanager_verificationtimems_count", verifications.count),
@@ -37,16 +36,14 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
             figures.failed_verifications,
         ),
     ] {
-        page.head(name, "counter");
-        page.line(name, &[], value);
+        page.family(name).kind("counter").add(&[], value);
     }
     let (commits, aborts) = (figures.commits, figures.aborts);
     for (name, committed, aborted) in [
         ("headwater_transactions_completed_total", commits.count, aborts.count),
         ("headwater_transactions_completion_ms_total", commits.sum_ms, aborts.sum_ms),
     ] {
-        page.head(name, "counter");
-        page.line(name, &[("outcome", "commit")], committed);
-        page.line(name, &[("outcome", "abort")], aborted);
+        page.add(name, &[("outcome", "commit")], committed);
+        page.add(name, &[("outcome", "abort")], aborted);
     }
 }

@@ -82,7 +82,7 @@ pub(crate) fn service(
     };
     Service::new("connect", Router::new().fallback(handle))
         .ready(move || for_ready.herder.health())
-        .metrics(move |out| for_metrics.write_metrics(out))
+        .metrics(move |out| out.push_str(&for_metrics.metrics().to_string()))
         .errors(error_answer)
         .guarded(authorizer, ROUTES)
 }

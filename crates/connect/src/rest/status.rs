@@ -4,11 +4,10 @@
 
 use super::{Api, VERSION};
 use crate::herder::{ConnectorInfo, ConnectorStatus, State, Status};
-use crate::task::Page;
+use headwater_client::internal::Page;
 use headwater_connector::{Finding, Json, json};
 use headwater_http::Principal;
 use headwater_http::internal::{Operation, Permissions, Resource};
-use std::fmt::Display;
 
 const HIDDEN_TRACE: &str = "The trace needs the permission DESCRIBE_CONFIGS on the connector.";
 
@@ -43,7 +42,7 @@ impl Api {
     }
 
     /// Each worker has the states of the whole group, so an alert does not depend on a task's own worker.
-    pub(super) fn write_metrics(&self, out: &mut String) {
+    pub(super) fn metrics(&self) -> Page {
         let (connectors, mut page, mut failed) = (self.herder.connectors(), Page::default(), 0);
         for name in &connectors {
             let Some(ConnectorStatus { connector, tasks }) = self.herder.status(name) else {
@@ -51,8 +50,7 @@ impl Api {
             };
             let mut add = |metric, state: State, value: usize| {
                 let state = state.name().to_lowercase();
-                let labels: [(&str, &dyn Display); 2] = [("connector", name), ("state", &state)];
-                page.add(metric, &labels, value as u64);
+                page.add(metric, &[("connector", name), ("state", &state)], value);
             };
             add("headwater_connect_connector_state", connector.state, 1);
             for state in TASK_STATES {
@@ -61,11 +59,11 @@ impl Api {
             }
             failed += u64::from(connector.state == State::Failed);
         }
-        page.add("headwater_connect_connectors", &[], connectors.len() as u64);
+        page.add("headwater_connect_connectors", &[], connectors.len());
         page.add("headwater_connect_failed_connectors", &[], failed);
-        page.add("headwater_connect_is_leader", &[], self.herder.is_leader().into());
+        page.add("headwater_connect_is_leader", &[], u8::from(self.herder.is_leader()));
         self.runtime.add_metrics(&mut page);
-        page.write(out);
+        page
     }
 }
 

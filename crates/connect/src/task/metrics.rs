@@ -3,8 +3,7 @@
 //! A name that begins with `kafka_` is that of Java's worker under the JMX exporter's example rules for Connect.
 
 use super::status::Status;
-use std::collections::BTreeMap;
-use std::fmt::{Display, Write};
+use headwater_client::internal::Page;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -56,46 +55,23 @@ const OF_TASK: &[(&str, Figure)] = &[
     ("headwater_connect_task_lag_ms", |it| it.fact("lag_ms")),
 ];
 
-/// The lines of each metric.
-#[derive(Default)]
-pub(crate) struct Page(BTreeMap<String, String>);
-
-impl Page {
-    pub fn add(&mut self, name: &str, labels: &[(&str, &dyn Display)], value: u64) {
-        let label = |(label, value): &(&str, &dyn Display)| {
-            let text = value.to_string().replace('\\', r"\\").replace('"', "\\\"");
-            format!("{label}=\"{}\"", text.replace('\n', r"\n"))
-        };
-        let labels = labels.iter().map(label).collect::<Vec<_>>().join(",");
-        let labels = if labels.is_empty() { labels } else { format!("{{{labels}}}") };
-        let _ = writeln!(self.0.entry(name.to_owned()).or_default(), "{name}{labels} {value}");
-    }
-
-    pub fn write(self, out: &mut String) {
-        for (name, lines) in self.0 {
-            let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
-            let _ = write!(out, "# TYPE {name} {kind}\n{lines}");
-        }
-    }
-}
-
 pub(super) fn add(tasks: &[Arc<Status>], buffered_bytes: usize, page: &mut Page) {
-    page.add("kafka_connect_worker_task_count", &[], tasks.len() as u64);
-    page.add("headwater_connect_source_buffered_bytes", &[], buffered_bytes as u64);
+    page.add("kafka_connect_worker_task_count", &[], tasks.len());
+    page.add("headwater_connect_source_buffered_bytes", &[], buffered_bytes);
     for tasks in tasks.chunk_by(|a, b| a.connector == b.connector) {
         let Some(first) = tasks.first() else { continue };
         for state in ["total", "running", "paused", "failed", "unassigned"] {
             let counted = tasks.iter().filter(|it| ["total", state_of(it)].contains(&state));
             let name = format!("kafka_connect_worker_connector_{state}_task_count");
-            page.add(&name, &[("connector", &first.connector)], counted.count() as u64);
+            page.add(&name, &[("connector", first.connector.as_str())], counted.count());
         }
     }
     for status in tasks {
-        let [connector, task]: [(&str, &dyn Display); 2] =
-            [("connector", &status.connector), ("task", &status.task)];
+        let task = status.task.to_string();
+        let [connector, task] = [("connector", status.connector.as_str()), ("task", task.as_str())];
         page.add(
             "kafka_connect_connector_status",
-            &[connector, task, ("status", &state_of(status))],
+            &[connector, task, ("status", state_of(status))],
             1,
         );
         for (name, figure) in OF_TASK {
@@ -106,11 +82,9 @@ pub(super) fn add(tasks: &[Arc<Status>], buffered_bytes: usize, page: &mut Page)
         let reading = status.reading.lock();
         let Some(reading) = reading.as_ref() else { continue };
         for (at, lag) in reading.lags() {
-            let labels: [(&str, &dyn Display); 3] = [
-                ("clientId", &reading.client_id),
-                ("topic", &at.topic),
-                ("partition", &at.partition),
-            ];
+            let partition = at.partition.to_string();
+            let labels: [(&str, &str); 3] =
+                [("clientId", &reading.client_id), ("topic", &at.topic), ("partition", &partition)];
             page.add("kafka_consumer_fetch_manager_records_lag", &labels, lag);
         }
     }

@@ -146,7 +146,7 @@ impl Names {
             }
         }
         let (part, statuses) = (self.part, context.statuses.clone());
-        let ports = Ports::new(move |page| statuses.write_metrics(part, page));
+        let ports = Ports::new(move |out| out.push_str(&statuses.metrics(part).to_string()));
         context.targets.insert(part, Target::new(&properties, ports.clone(), is_managed));
         if properties.uses_node() {
             context.clients_of_node.push((part, properties.given.clone()));

@@ -1,8 +1,8 @@
 //! The state of each part, for the start-up output, systemd, `/readyz` and `/metrics`.
 
 use crate::part::{Facts, Fault};
+use headwater_client::internal::Page;
 use std::collections::BTreeSet;
-use std::fmt::Write;
 use tokio::sync::watch;
 
 #[derive(Clone, Default)]
@@ -47,25 +47,15 @@ impl Statuses {
         }
     }
 
-    /// Appends a part's metrics in Prometheus' text format.
-    pub fn write_metrics(&self, part: &str, page: &mut String) {
-        let Status { is_up, restarts, .. } = self.of(part);
-        for (name, kind, help, value) in [
-            ("up", "gauge", "1 while the part serves.", u64::from(is_up)),
-            (
-                "restarts_total",
-                "counter",
-                "Starts and runs of the part that have failed.",
-                restarts,
-            ),
-        ] {
-            let name = format!("headwater_platform_part_{name}");
-            // Writing to a string cannot fail.
-            let _ = writeln!(
-                page,
-                "# HELP {name} {help}\n# TYPE {name} {kind}\n{name}{{part=\"{part}\"}} {value}"
-            );
-        }
+    pub fn metrics(&self, part: &str) -> Page {
+        let (status, mut page) = (self.of(part), Page::default());
+        page.family("headwater_platform_part_up")
+            .help("1 while the part serves.")
+            .add(&[("part", part)], u8::from(status.is_up));
+        page.family("headwater_platform_part_restarts_total")
+            .help("Starts and runs of the part that have failed.")
+            .add(&[("part", part)], status.restarts);
+        page
     }
 }
 

@@ -22,6 +22,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
 use bytes::Bytes;
 use headwater_client::admin::DescribeCluster;
+use headwater_client::internal::Page;
 use headwater_http::Service;
 use headwater_sql_query::Form;
 use serde::de::DeserializeOwned;
@@ -49,7 +50,7 @@ pub(crate) fn service(shared: &Arc<Shared>) -> Service {
     Service::new(SERVICE, router)
         .guarded(shared.authorizer.clone(), ROUTES)
         .with_http2()
-        .metrics(move |page| metrics(&measured, page))
+        .metrics(move |out| out.push_str(&metrics(&measured).to_string()))
         .in_pieces(|path| path == INSERTS_PATH)
         .errors(|status, text| refusal(status, text).into_response())
 }
@@ -210,25 +211,25 @@ async fn status(
     Ok(as_json(StatusCode::OK, &json!({"status": "SUCCESS", "message": message})))
 }
 
-fn metrics(shared: &Shared, page: &mut String) {
-    let content = shared.catalogue.now();
+fn metrics(shared: &Shared) -> Page {
+    let (content, mut page) = (shared.catalogue.now(), Page::default());
     let mut counts = BTreeMap::from([("RUNNING", 0), ("PAUSED", 0), ("ERROR", 0)]);
     for slot in content.catalog.queries().filter_map(|query| shared.queries.slot(&query.id)) {
         *counts.entry(slot.state()).or_default() += 1;
     }
-    *page += "# TYPE headwater_sql_queries gauge\n";
     for (state, count) in counts {
-        *page += &format!("headwater_sql_queries{{state=\"{state}\"}} {count}\n");
+        page.add("headwater_sql_queries", &[("state", state)], count);
     }
-    statistics::write_metrics(shared, page);
-    for (name, kind, value) in [
-        ("reachable_peers", "gauge", shared.queries.reachable_peers().len() as u64),
-        ("push_queries", "gauge", shared.pushes.count() as u64),
-        ("damaged_objects", "gauge", content.catalog.damaged().count() as u64),
-        ("push_rows_late_total", "counter", shared.pushes.drops.late.load(Ordering::Relaxed)),
-        ("push_rows_skipped_total", "counter", shared.pushes.drops.skipped.load(Ordering::Relaxed)),
-        ("bad_rows_total", "counter", shared.log.count.load(Ordering::Relaxed)),
+    statistics::add_metrics(shared, &mut page);
+    for (name, value) in [
+        ("reachable_peers", shared.queries.reachable_peers().len() as u64),
+        ("push_queries", shared.pushes.count() as u64),
+        ("damaged_objects", content.catalog.damaged().count() as u64),
+        ("push_rows_late_total", shared.pushes.drops.late.load(Ordering::Relaxed)),
+        ("push_rows_skipped_total", shared.pushes.drops.skipped.load(Ordering::Relaxed)),
+        ("bad_rows_total", shared.log.count.load(Ordering::Relaxed)),
     ] {
-        *page += &format!("# TYPE headwater_sql_{name} {kind}\nheadwater_sql_{name} {value}\n");
+        page.add(&format!("headwater_sql_{name}"), &[], value);
     }
+    page
 }

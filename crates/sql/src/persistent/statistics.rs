@@ -5,6 +5,7 @@ use axum::http::{HeaderValue, Request, header};
 use bytes::Bytes;
 use futures_util::future::join_all;
 use headwater_client::admin::{ListGroupOffsets, ListOffsets, OffsetSpec};
+use headwater_client::internal::Page;
 use headwater_http::Principal;
 use headwater_sql_syntax::{Describe, Listing, Statement};
 use headwater_streams::Progress;
@@ -168,32 +169,26 @@ async fn committed_lag(shared: &Shared, id: &str) -> Option<u64> {
     lags.sum()
 }
 
-/// Appends this server's share in Prometheus' format. An unknown value has no line.
-pub(crate) fn write_metrics(shared: &Shared, page: &mut String) {
-    const PREFIX: &str = "headwater_sql_query";
+/// Adds this server's share. An unknown value has no sample.
+pub(crate) fn add_metrics(shared: &Shared, page: &mut Page) {
     let all = local(shared);
-    let mut family = |name: &str, kind: &str, value: fn(&Statistics) -> Option<f64>| {
-        *page += &format!("# TYPE {PREFIX}_{name} {kind}\n");
-        for (id, value) in all.iter().filter_map(|(id, it)| Some((label(id), value(it)?))) {
-            *page += &format!("{PREFIX}_{name}{{query={id}}} {value}\n");
+    let mut family = |name: &str, value: fn(&Statistics) -> Option<f64>| {
+        let family = page.family(&format!("headwater_sql_query_{name}"));
+        for (id, value) in all.iter().filter_map(|(id, it)| Some((id, value(it)?))) {
+            family.add(&[("query", id.as_str())], value);
         }
     };
-    family("rows_in_total", "counter", |it| Some(it.rows_in as f64));
-    family("rows_out_total", "counter", |it| Some(it.rows_out as f64));
-    family("late_rows_total", "counter", |it| Some(it.late as f64));
-    family("skipped_rows_total", "counter", |it| Some(it.skipped as f64));
-    family("missed_rows_total", "counter", |it| Some(it.missed as f64));
-    family("lag", "gauge", |it| Some(it.lag? as f64));
-    family("watermark_seconds", "gauge", |it| Some(it.watermark? as f64 / 1e3));
-    *page += &format!("# TYPE {PREFIX}_waiting gauge\n");
+    family("rows_in_total", |it| Some(it.rows_in as f64));
+    family("rows_out_total", |it| Some(it.rows_out as f64));
+    family("late_rows_total", |it| Some(it.late as f64));
+    family("skipped_rows_total", |it| Some(it.skipped as f64));
+    family("missed_rows_total", |it| Some(it.missed as f64));
+    family("lag", |it| Some(it.lag? as f64));
+    family("watermark_seconds", |it| Some(it.watermark? as f64 / 1e3));
+    let waiting = page.family("headwater_sql_query_waiting");
     for (id, statistics) in &all {
         for partition in &statistics.waiting_for {
-            let (id, partition) = (label(id), label(partition));
-            *page += &format!("{PREFIX}_waiting{{query={id},partition={partition}}} 1\n");
+            waiting.add(&[("query", id.as_str()), ("partition", partition.as_str())], 1);
         }
     }
-}
-
-fn label(value: &str) -> String {
-    format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
 }

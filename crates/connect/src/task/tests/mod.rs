@@ -124,10 +124,9 @@ impl Rig {
     }
 
     fn metrics(&self) -> String {
-        let (mut page, mut text) = (super::Page::default(), String::new());
+        let mut page = super::Page::default();
         self.runtime.add_metrics(&mut page);
-        page.write(&mut text);
-        text
+        page.to_string()
     }
 
     async fn read(&self, topic: &str) -> Vec<Record> {

@@ -1,0 +1,118 @@
+//! Writes Prometheus' text format, for the broker, the clients and the services.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Display, Write};
+
+/// The content type of a page.
+pub const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+
+/// Metric families, in the order of their names. Samples may come in any order: each family gets one header.
+#[derive(Debug, Default)]
+pub struct Page(BTreeMap<String, Family>);
+
+/// The samples of one metric.
+#[derive(Debug)]
+pub struct Family {
+    name: String,
+    kind: &'static str,
+    help: &'static str,
+    samples: String,
+}
+
+impl Page {
+    /// The family of this name. A new one is a counter if its name ends in `_total`, and otherwise a gauge.
+    /// The page declares it even if it gets no sample.
+    pub fn family(&mut self, name: &str) -> &mut Family {
+        self.0.entry(name.to_owned()).or_insert_with(|| Family {
+            name: name.to_owned(),
+            kind: if name.ends_with("_total") { "counter" } else { "gauge" },
+            help: "",
+            samples: String::new(),
+        })
+    }
+
+    /// Adds a sample to the family of this name.
+    pub fn add(&mut self, name: &str, labels: &[(&str, &str)], value: impl Display) {
+        self.family(name).add(labels, value);
+    }
+
+    /// Looks up the help of each family by its name.
+    pub fn describe(&mut self, help: impl Fn(&str) -> Option<&'static str>) {
+        for (name, family) in &mut self.0 {
+            family.help = help(name).unwrap_or(family.help);
+        }
+    }
+}
+
+impl Family {
+    /// Sets the text of `# HELP`.
+    pub fn help(&mut self, help: &'static str) -> &mut Self {
+        self.help = help;
+        self
+    }
+
+    /// Sets the type, if it does not follow from the name.
+    pub fn kind(&mut self, kind: &'static str) -> &mut Self {
+        self.kind = kind;
+        self
+    }
+
+    /// Adds a sample.
+    pub fn add(&mut self, labels: &[(&str, &str)], value: impl Display) {
+        self.add_with_suffix("", labels, value);
+    }
+
+    /// Adds a histogram's `_bucket`, `_sum` or `_count`.
+    pub fn add_with_suffix(&mut self, suffix: &str, labels: &[(&str, &str)], value: impl Display) {
+        self.samples.extend([&self.name, suffix]);
+        for (index, (label, text)) in labels.iter().enumerate() {
+            let (before, text) = (if index == 0 { "{" } else { "," }, escape(text));
+            self.samples.extend([before, label, "=\"", &text.replace('"', "\\\""), "\""]);
+        }
+        let end = if labels.is_empty() { "" } else { "}" };
+        // Writing to a string cannot fail.
+        let _ = writeln!(self.samples, "{end} {value}");
+    }
+}
+
+impl Display for Page {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for Family { name, kind, help, samples } in self.0.values() {
+            if !help.is_empty() {
+                writeln!(f, "# HELP {name} {}", escape(help))?;
+            }
+            write!(f, "# TYPE {name} {kind}\n{samples}")?;
+        }
+        Ok(())
+    }
+}
+
+/// A label's value also escapes its quotes. The help must not.
+fn escape(text: &str) -> String {
+    text.replace('\\', r"\\").replace('\n', r"\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_family_has_one_header_and_its_texts_are_escaped() {
+        let mut page = Page::default();
+        page.add("b_total", &[], 1);
+        page.family("a").kind("histogram").add_with_suffix("_sum", &[], 0.5);
+        page.add("b_total", &[("topic", "x\"\\\ny"), ("partition", "0")], 2);
+        page.family("c").help("Empty.");
+        page.describe(|name| (name == "a").then_some("One \"\\\ntwo."));
+        let expected = r#"# HELP a One "\\\ntwo.
+# TYPE a histogram
+a_sum 0.5
+# TYPE b_total counter
+b_total 1
+b_total{topic="x\"\\\ny",partition="0"} 2
+# HELP c Empty.
+# TYPE c gauge
+"#;
+        assert_eq!(page.to_string(), expected);
+    }
+}
