@@ -20,6 +20,7 @@ const COMPILED_ALONE: [&str; 5] = ["server", "client", "producer", "consumer", "
 /// of the calls that we make. A feature that changes results belongs in the manifest instead.
 const OPTIONAL: &[(&str, &str)] = &[
     ("apache-avro", "derive"),
+    ("aws-lc-rs", "alloc ring-io ring-sig-verify"),
     ("axum", "query"),
     ("base64", "simd-unsafe"),
     ("bigdecimal", "serde"),
