@@ -2,6 +2,7 @@
 //!
 //! No login waits for a fetch, and only the settings say where it goes. If a fetch fails, the old keys stay in use.
 
+use headwater_client::internal::ExponentialBackoff;
 use headwater_client::{Security, http};
 use headwater_security::jaas::Module;
 use headwater_security::sasl::{Mechanism, Server};
@@ -34,13 +35,14 @@ pub(crate) fn read_file(server: &Server) -> Result<(), String> {
 /// Gives the server its first keys. As in Kafka, the retries end after `retry.backoff.max.ms`.
 pub(crate) async fn fetch_first(server: &Server) -> Result<(), String> {
     let Some(source) = server.settings().jwks() else { return Ok(()) };
-    let (begun, mut backoff) = (Instant::now(), source.retry_backoff.max(BACKOFF_LEAST));
+    let (begun, limit) = (Instant::now(), source.retry_backoff_max);
+    let mut backoff = ExponentialBackoff::new(source.retry_backoff.max(BACKOFF_LEAST), limit);
     loop {
+        let pause = backoff.next_pause();
         match install(server, fetch(server, &source.url).await) {
-            Err(_) if begun.elapsed() + backoff < source.retry_backoff_max => sleep(backoff).await,
+            Err(_) if begun.elapsed() + pause < limit => sleep(pause).await,
             outcome => return outcome,
         }
-        backoff *= 2;
     }
 }
 

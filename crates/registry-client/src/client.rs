@@ -8,6 +8,7 @@ use crate::limits::{ANSWER_BYTES_MAX, MESSAGE_CHARS_MAX};
 use crate::settings::{self, Server, Settings};
 use headwater_client::ConfigError;
 use headwater_client::http::Call;
+use headwater_client::internal::ExponentialBackoff;
 use headwater_formats::framing::SchemaId;
 use headwater_schemas::ParsedSchema;
 use serde::Deserialize;
@@ -88,7 +89,8 @@ impl RegistryClient {
     ) -> Result<T, RegistryError> {
         let Shared { settings, current, .. } = &*self.0;
         let body = body.map(|body| body.to_string()).unwrap_or_default();
-        let (mut retries, mut pause) = (settings.retries, settings.pause);
+        let mut retries = settings.retries;
+        let mut backoff = ExponentialBackoff::new(settings.pause, settings.pause_max);
         loop {
             let servers = settings.servers.iter().enumerate().cycle();
             let mut failure = None;
@@ -106,8 +108,8 @@ impl RegistryClient {
             if let Some(error) = failure.filter(|_| retries == 0) {
                 return Err(error);
             }
-            tokio::time::sleep(pause.min(settings.pause_max)).await;
-            (retries, pause) = (retries.saturating_sub(1), pause.saturating_mul(2));
+            tokio::time::sleep(backoff.next_pause()).await;
+            retries = retries.saturating_sub(1);
         }
     }
 

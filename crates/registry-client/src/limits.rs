@@ -16,7 +16,7 @@ pub const CACHED_MAX: usize = 1_000;
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Confluent's default of `max.retries`.
 pub const RETRIES: u32 = 3;
-/// Confluent's default of `retries.wait.ms`. Each further pause is twice as long.
+/// Confluent's default of `retries.wait.ms`. Each further pause is about twice as long.
 pub const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Confluent's default of `retries.max.wait.ms`.
 pub const RETRY_PAUSE_MAX: Duration = Duration::from_secs(20);

@@ -14,6 +14,7 @@ use crate::shared::Shared;
 use crate::{access, api, statements, topics};
 use headwater_client::AdminClient;
 use headwater_client::admin::{DescribeCluster, NewTopic};
+use headwater_client::internal::ExponentialBackoff;
 use headwater_http::Server;
 use headwater_http::internal::Authorizer;
 use headwater_producer::{Producer, ProducerConfig};
@@ -169,14 +170,13 @@ async fn write_log(
     mut prepared: Outcome<Option<String>>,
     lines: mpsc::Receiver<Line>,
 ) {
-    let mut pause = RESTART_PAUSE_MIN;
+    let mut backoff = ExponentialBackoff::new(RESTART_PAUSE_MIN, RESTART_PAUSE_MAX);
     let topic = loop {
         match prepared {
             Ok(topic) => break topic,
             Err(error) => tracing::warn!(%error, "the server cannot create the processing log yet"),
         }
-        sleep(pause).await;
-        pause = RESTART_PAUSE_MAX.min(pause * 2);
+        sleep(backoff.next_pause()).await;
         prepared = prepare_log(&shared).await;
     };
     log::write(lines, topic.map(|topic| (shared.producer.clone(), topic))).await;

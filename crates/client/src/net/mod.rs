@@ -5,6 +5,7 @@
 
 mod acls;
 mod admin;
+pub(crate) mod backoff;
 mod blocking;
 mod client;
 mod connection;

@@ -7,6 +7,7 @@ use super::transactions::Transactional;
 use super::{Shared, TaskEvent, TaskEventKind, TaskSpec, requirements, sink, source, tolerance};
 use crate::plugins::Plugin;
 use futures_util::FutureExt;
+use headwater_client::internal::ExponentialBackoff;
 use headwater_connector::{ByteString, Error};
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -114,7 +115,7 @@ impl Task {
     }
 
     async fn supervise(&self) -> Result<(), Error> {
-        let (mut kept, mut failures) = (Kept::default(), 0);
+        let (mut kept, mut backoff) = (Kept::default(), None::<ExponentialBackoff>);
         loop {
             if kept.feed.is_none() {
                 self.until(|target| target != Target::Pause).await;
@@ -148,9 +149,9 @@ impl Task {
                 Err(error) if error.is_transient() => self.status.note(&error),
                 Err(error) => return Err(error),
             }
-            failures = if began.elapsed() < HEALTHY_AFTER { failures } else { 0 };
-            self.back_off(tolerance::pause(&config, failures), &mut kept).await;
-            failures = failures.saturating_add(1);
+            backoff = backoff.filter(|_| began.elapsed() < HEALTHY_AFTER);
+            let pause = backoff.get_or_insert_with(|| tolerance::backoff(&config)).next_pause();
+            self.back_off(pause, &mut kept).await;
         }
         if let Some(feed) = kept.feed {
             feed.close().await;

@@ -10,6 +10,7 @@ use crate::connector_config::{
     RETRY_TIMEOUT, TOLERANCE,
 };
 use headwater_client::admin::NewTopic;
+use headwater_client::internal::ExponentialBackoff;
 use headwater_connector::Error;
 use headwater_consumer::Record as Raw;
 use headwater_producer::{Delivery, Header, ProduceError, Record};
@@ -17,7 +18,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-/// The first pause before a retry or a restart. Each further pause is twice as long.
+/// The first pause before a retry or a restart. Each further pause is about twice as long.
 const PAUSE_FIRST: Duration = Duration::from_millis(200);
 
 /// The least pause, whatever `errors.retry.delay.max.ms` says.
@@ -32,15 +33,13 @@ const SHORT_KEY_BYTES_MAX: usize = 1_024;
 /// This header marks a dead letter that was too large. Its value is the size of the record's value in bytes.
 const OMITTED: &str = "__connect.errors.omitted.value.bytes";
 
-/// The pause after so many failures in a row.
-pub(super) fn pause(config: &ConnectorConfig, failures: u32) -> Duration {
-    let grown = PAUSE_FIRST.saturating_mul(2_u32.saturating_pow(failures));
-    grown.min(duration(&config.common, RETRY_DELAY_MAX)).max(PAUSE_MIN)
+pub(super) fn backoff(config: &ConnectorConfig) -> ExponentialBackoff {
+    ExponentialBackoff::new(PAUSE_FIRST, duration(&config.common, RETRY_DELAY_MAX).max(PAUSE_MIN))
 }
 
-/// The retries of one record: the time of the first failure, and the number of failures.
+/// The retries of one record: the time of the first failure, and the pauses since.
 #[derive(Default)]
-pub(super) struct Retries(Option<Instant>, u32);
+pub(super) struct Retries(Option<(Instant, ExponentialBackoff)>);
 
 #[derive(Clone, Copy)]
 pub(super) struct Tolerance<'a> {
@@ -56,18 +55,18 @@ impl Tolerance<'_> {
     /// Waits for the next attempt. When `errors.retry.timeout` is over, the task restarts instead.
     pub async fn retry(self, fault: &Fault, retries: &mut Retries) -> Result<(), Error> {
         let error = Error::transient(format_args!("{} failed: {}", fault.stage, fault.message));
-        let waited = retries.0.get_or_insert_with(Instant::now).elapsed();
+        let (began, pauses) =
+            retries.0.get_or_insert_with(|| (Instant::now(), backoff(self.config)));
         let left = match self.config.common.number(RETRY_TIMEOUT) {
             -1 => Duration::MAX,
-            _ => duration(&self.config.common, RETRY_TIMEOUT).saturating_sub(waited),
+            _ => duration(&self.config.common, RETRY_TIMEOUT).saturating_sub(began.elapsed()),
         };
         if left.is_zero() {
             return Err(error);
         }
         self.task.status.note(&error);
         self.task.status.retries.fetch_add(1, Ordering::Relaxed);
-        sleep(pause(self.config, retries.1).min(left)).await;
-        retries.1 = retries.1.saturating_add(1);
+        sleep(pauses.next_pause().min(left)).await;
         Ok(())
     }
 

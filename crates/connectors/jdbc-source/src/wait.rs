@@ -7,6 +7,7 @@ use crate::config::Config;
 use crate::session::{Activity, Session, Stage};
 use crate::settings::WAIT_MAX;
 use crate::warnings::Warnings;
+use headwater_client::internal::ExponentialBackoff;
 use headwater_connector::Error;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -35,7 +36,8 @@ impl Waiter {
         let (began, limit) = (Instant::now(), config.duration(WAIT_MAX));
         let (overdue, mut unknown) = (std::mem::take(&mut self.overdue), None);
         for stage in [Stage::Early, Stage::Late] {
-            let (mut awaited, mut pause) = (None::<BTreeSet<String>>, PAUSE_FIRST);
+            let mut awaited = None::<BTreeSet<String>>;
+            let mut backoff = ExponentialBackoff::new(PAUSE_FIRST, PAUSE_LAST);
             loop {
                 match session.activity(stage).await? {
                     Activity::Open(open) => {
@@ -65,8 +67,7 @@ impl Waiter {
                         "new rows wait for the {names}, because earlier rows may still commit: end long transactions, or set transaction.wait.max.ms"
                     )));
                 }
-                sleep(pause).await;
-                pause = PAUSE_LAST.min(pause * 2);
+                sleep(backoff.next_pause()).await;
             }
         }
         warnings.set("waiting", None);

@@ -2,6 +2,7 @@
 
 use crate::bucket::explain;
 use futures_util::TryStreamExt;
+use headwater_client::internal::ExponentialBackoff;
 use headwater_connector::{Error, async_trait};
 use object_store::aws::{AwsAuthorizer, AwsCredentialProvider};
 use object_store::client::{
@@ -73,14 +74,16 @@ pub(crate) struct Request<'a> {
 impl Endpoint {
     /// Returns the body of a successful answer.
     pub async fn send(&self, request: &Request<'_>) -> Result<String, Error> {
-        let (mut left, mut pause) = (self.retries.max_retries, self.retries.backoff.init_backoff);
+        let (mut left, pauses) = (self.retries.max_retries, &self.retries.backoff);
+        let longest = pauses.max_backoff.max(pauses.init_backoff);
+        let mut backoff = ExponentialBackoff::new(pauses.init_backoff, longest);
         loop {
             let outcome = self.send_once(request).await;
             match outcome.map_err(|it| explain(&*it, request.needs.0, request.needs.1)) {
-                Err(error) if error.is_transient() && left > 0 => tokio::time::sleep(pause).await,
+                Err(error) if error.is_transient() && left > 0 => left -= 1,
                 outcome => return outcome,
             }
-            (left, pause) = (left - 1, (pause * 2).min(self.retries.backoff.max_backoff));
+            tokio::time::sleep(backoff.next_pause()).await;
         }
     }
 

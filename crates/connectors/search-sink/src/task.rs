@@ -8,6 +8,7 @@ use crate::replay::{Replays, partition};
 use crate::servers::Servers;
 use crate::time::Mapped;
 use crate::{document, index, position};
+use headwater_client::internal::ExponentialBackoff;
 use headwater_connector::{
     Error, Json, Origin, Record, SinkContext, SinkTask, TopicPartition, Written, async_trait, json,
 };
@@ -98,6 +99,7 @@ impl Task {
         records: &[Record],
     ) -> Result<(), Error> {
         let (mut retries, mut count_max) = (0, usize::MAX);
+        let mut backoff = ExponentialBackoff::new(self.config.pause, PAUSE_MAX);
         while !queue.is_empty() {
             let (mut body, mut batch) = (Vec::new(), Vec::new());
             while batch.len() < count_max
@@ -129,14 +131,14 @@ impl Task {
             };
             if again.len() < count {
                 retries = 0;
+                backoff.reset();
             }
             again.into_iter().rev().for_each(|action| queue.push_front(action));
             if let Some(error) = cause {
                 if retries >= self.config.retries {
                     return Err(error);
                 }
-                let pause = self.config.pause.saturating_mul(2_u32.saturating_pow(retries));
-                tokio::time::sleep(pause.min(PAUSE_MAX)).await;
+                tokio::time::sleep(backoff.next_pause()).await;
                 self.servers.prefer(1);
                 retries += 1;
             }

@@ -4,6 +4,7 @@
 
 use crate::part::{Fault, Part, Run, Stop};
 use crate::status::Statuses;
+use headwater_client::internal::ExponentialBackoff;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{oneshot, watch};
@@ -62,7 +63,7 @@ async fn keep_running(
     statuses: Statuses,
 ) -> Result<(), Fault> {
     let mut has_served = false;
-    let mut pause = PAUSE_MIN;
+    let mut backoff = ExponentialBackoff::new(PAUSE_MIN, PAUSE_MAX);
     loop {
         let (started, report) = oneshot::channel();
         // A task of its own turns a panic into a fault.
@@ -91,8 +92,9 @@ async fn keep_running(
             return Ok(());
         }
         if serves_since.is_some_and(|since| since.elapsed() >= SETTLED) {
-            pause = PAUSE_MIN;
+            backoff.reset();
         }
+        let pause = backoff.next_pause();
         tracing::error!(
             part = name,
             error = fault.text,
@@ -102,7 +104,6 @@ async fn keep_running(
         if tokio::time::timeout(pause, stop.wished()).await.is_ok() {
             return Ok(());
         }
-        pause = PAUSE_MAX.min(pause * 2);
     }
 }
 
@@ -197,6 +198,20 @@ mod tests {
         events.iter().filter(|it| words.iter().any(|word| it.contains(word))).cloned().collect()
     }
 
+    /// The times of the events that begin with `start`, in milliseconds.
+    fn times(events: &[String], start: &str) -> Vec<u64> {
+        events.iter().filter_map(|it| it.strip_prefix(start)?.trim().parse().ok()).collect()
+    }
+
+    /// Checks the pauses between the runs, which have a jitter of a fifth.
+    fn assert_pauses(runs: &[u64], expected: &[u64]) {
+        assert_eq!(runs.len(), expected.len() + 1, "{runs:?}");
+        for (pair, ms) in runs.windows(2).zip(expected) {
+            let bounds = (ms * 4 / 5).max(250)..=(ms * 6 / 5).min(15_000);
+            assert!(bounds.contains(&(pair[1] - pair[0])), "{runs:?}");
+        }
+    }
+
     const PASSING: Step = Step::Refuse { is_permanent: false };
     const PERMANENT: Step = Step::Refuse { is_permanent: true };
 
@@ -204,35 +219,45 @@ mod tests {
     async fn a_failed_part_restarts_alone_and_the_parts_stop_in_reverse_order() {
         let b = [PASSING, Step::Panic, PERMANENT, Step::FailAfter(SETTLED)];
         let events = play(&[("a", &[]), ("b", &b)], SETTLED * 2).await;
-        let runs = ["a runs 0", "b runs 0", "b runs 250", "b runs 750", "b runs 1750"];
-        let rest = ["b runs 62000", "b stops 120000", "a stops 120000"];
-        assert_eq!(having(&events, &["runs", "stops"]), [&runs[..], &rest].concat());
+        let mut runs = times(&events, "b runs");
+        // The fourth run has served for that time.
+        runs[4] -= 60_000;
+        assert_pauses(&runs, &[250, 500, 1_000, 250]);
+        let rest = having(&events, &["a runs", "b runs 0", "stops"]);
+        assert_eq!(rest, ["a runs 0", "b runs 0", "b stops 120000", "a stops 120000"]);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_permanent_fault_ends_the_first_start() {
         let events = play(&[("a", &[]), ("b", &[PASSING, PERMANENT])], SETTLED).await;
-        assert_eq!(having(&events, &["refused", "stops"]), ["b refused 250", "a stops 250"]);
+        let ms = times(&events, "b runs")[1];
+        let expected = [format!("b refused {ms}"), format!("a stops {ms}")];
+        assert_eq!(having(&events, &["refused", "stops"]), expected);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_part_delays_only_the_lines_of_the_later_ones() {
         let events = play(&[("a", &[PASSING]), ("b", &[])], SETTLED).await;
-        assert_eq!(having(&events, &["b runs", "said"]), ["b runs 0", "a said 250", "b said 250"]);
+        let ms = times(&events, "a runs")[1];
+        let expected = ["b runs 0".to_owned(), format!("a said {ms}"), format!("b said {ms}")];
+        assert_eq!(having(&events, &["b runs", "said"]), expected);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_rejected_service_is_reported_as_down_and_retries() {
         let events = play(&[(SERVICE, &[PERMANENT; 2]), ("b", &[])], SETTLED).await;
-        assert_eq!(having(&events, &["said"]), ["b said 0", "s said 750"]);
+        let ms = times(&events, "s runs")[2];
+        assert_eq!(having(&events, &["said"]), ["b said 0".to_owned(), format!("s said {ms}")]);
         let told = having(&events, &["down"]);
-        assert!(told.ends_with(&["down [\"s\"] 0".into(), "down [] 750".into()]), "{told:?}");
+        assert!(told.ends_with(&["down [\"s\"] 0".into(), format!("down [] {ms}")]), "{told:?}");
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_pause_has_a_bound_and_a_stop_ends_it() {
         let events = play(&[("a", &[PASSING; 20])], SETTLED).await;
-        assert_eq!(events[6..], ["a runs 15750", "a runs 30750", "a runs 45750"]);
+        let runs = times(&events, "a runs");
+        assert_pauses(&runs[..9], &[250, 500, 1_000, 2_000, 4_000, 8_000, 15_000, 15_000]);
+        assert!(runs.len() == events.len() && runs.iter().all(|ms| *ms <= 60_000), "{events:?}");
     }
 
     #[tokio::test(start_paused = true)]

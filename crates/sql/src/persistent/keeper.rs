@@ -8,6 +8,7 @@ use crate::refusal::{Outcome, Refusal};
 use crate::session::OF_STREAMS;
 use crate::shared::{Shared, blocking};
 use crate::topics::{self, Topics};
+use headwater_client::internal::ExponentialBackoff;
 use headwater_sql_plan::{Query, QueryKind, Runtime};
 use headwater_sql_syntax::SourceKind;
 use headwater_streams::{Streams, StreamsConfig, StreamsError, StreamsState};
@@ -89,7 +90,8 @@ impl Keeper<'_> {
     }
 
     async fn run_and_restart(&self) {
-        let (mut pause, mut known) = (RESTART_PAUSE_MIN, Topics::new());
+        let mut backoff = ExponentialBackoff::new(RESTART_PAUSE_MIN, RESTART_PAUSE_MAX);
+        let mut known = Topics::new();
         loop {
             tokio::select! {
                 biased;
@@ -111,14 +113,13 @@ impl Keeper<'_> {
             });
             let Err(error) = outcome else { continue };
             if began.elapsed() > RESTART_PAUSE_MAX * 2 {
-                pause = RESTART_PAUSE_MIN;
+                backoff.reset();
             }
-            let query = &self.wanted.query.id;
+            let (query, pause) = (&self.wanted.query.id, backoff.next_pause());
             tracing::warn!(query, %error, ?pause, "a query has failed; it restarts after a pause");
             if timeout(pause, self.outdated()).await.is_ok() {
                 return;
             }
-            pause = RESTART_PAUSE_MAX.min(pause * 2);
         }
     }
 
