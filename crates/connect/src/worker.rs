@@ -119,11 +119,11 @@ impl Worker {
         let mut signal = std::pin::pin!(stop_signal());
         let worker = tokio::select! {
             biased;
-            heard = &mut signal => return heard.map_err(|it| StartError::new(it, true)),
+            heard = &mut signal => return heard.map_err(StartError::permanent),
             worker = self.start() => worker?,
         };
         let outcome = tokio::select! {
-            heard = signal => heard.map_err(|it| StartError::new(it, true)),
+            heard = signal => heard.map_err(StartError::permanent),
             error = worker.failed() => Err(error),
         };
         worker.shutdown().await;
@@ -142,8 +142,7 @@ impl Worker {
                         or set offset.storage.file.filename";
             return Err(StartError::new(rule, true));
         }
-        let server =
-            Server::bind(config.http.clone()).await.map_err(|it| StartError::new(it, true))?;
+        let server = Server::bind(config.http.clone()).await.map_err(StartError::permanent)?;
         let advertised = &config.advertised;
         let mut own = server.advertised(advertised.host.as_deref(), advertised.scheme.as_deref());
         own.port = advertised.port.unwrap_or(own.port);

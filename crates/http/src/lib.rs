@@ -33,6 +33,7 @@ mod body;
 mod browsers;
 mod connection;
 mod endpoint;
+mod fault;
 mod files;
 mod forward;
 mod http2;
@@ -71,7 +72,9 @@ pub mod internal {
         Permissions, Resource, Route, WHOAMI, failed_login, on_behalf_of, routes_in_markdown,
         topic_of_subject,
     };
+    pub use crate::fault::Fault;
     pub use crate::login::NODE_LOGIN;
     pub use crate::ports::Ports;
+    pub use crate::start_error;
     pub use headwater_security::acl::Operation;
 }

@@ -13,7 +13,7 @@ use headwater_client::admin::DescribeCluster;
 use headwater_http::internal::Authorizer;
 use headwater_http::{Principal, Server};
 use headwater_state_topic::{Error as TopicError, Fencing, StateTopic};
-use std::fmt::{self, Display};
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
@@ -29,31 +29,11 @@ const PATIENCE_AFTER_SESSION: Duration = Duration::from_secs(15);
 /// The time for the last requests and for leaving the group.
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// A registry could not start, or cannot go on.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{message}")]
-pub struct StartError {
-    message: String,
-    is_permanent: bool,
-    is_rejection: bool,
-}
-
-impl StartError {
-    fn new(cause: impl Display, is_permanent: bool) -> Self {
-        Self { message: cause.to_string(), is_permanent, is_rejection: false }
-    }
-
-    /// Whether the brokers have answered, and rejected the registry's login or a request.
-    #[doc(hidden)]
-    pub fn is_rejection(&self) -> bool {
-        self.is_rejection
-    }
-
-    /// Whether the settings, the port or the topic must change before another start can succeed. Otherwise the caller
-    /// should retry: the brokers may come back, or get the registry's user and its ACLs.
-    pub fn is_permanent(&self) -> bool {
-        self.is_permanent
-    }
+headwater_http::internal::start_error! {
+    /// A registry could not start, or cannot go on.
+    ///
+    /// It is permanent only if the settings, the port or the topic must change. The brokers may come back, or get the
+    /// registry's user and its ACLs.
 }
 
 /// A schema registry in this process. If it is dropped, it ends at once.
@@ -73,8 +53,7 @@ impl Registry {
     /// The port is in use, the topic could lose schemas, or the cluster does not answer or refuses the registry.
     /// The port is free again then.
     pub async fn start(config: RegistryConfig) -> Result<Self, StartError> {
-        let server =
-            Server::bind(config.http.clone()).await.map_err(|it| StartError::new(it, true))?;
+        let server = Server::bind(config.http.clone()).await.map_err(StartError::permanent)?;
         let began = Instant::now();
         let topic =
             StateTopic::open(config.connect.clone(), config.topic.clone(), Current::default());

@@ -16,7 +16,7 @@ use headwater_client::internal::Page;
 use headwater_http::internal::Authorizer;
 use headwater_http::{Endpoint, Server, Service};
 use headwater_producer::Producer;
-use std::fmt::{self, Display};
+use std::fmt;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
@@ -50,23 +50,8 @@ impl Shared {
     }
 }
 
-/// A proxy could not start.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{message}")]
-pub struct StartError {
-    message: String,
-    is_permanent: bool,
-}
-
-impl StartError {
-    fn permanent(cause: impl Display) -> Self {
-        Self { message: cause.to_string(), is_permanent: true }
-    }
-
-    /// Whether a person must act before another start can succeed. Otherwise the brokers have not answered.
-    pub fn is_permanent(&self) -> bool {
-        self.is_permanent
-    }
+headwater_http::internal::start_error! {
+    /// A proxy could not start.
 }
 
 /// A REST proxy in this process. If it is dropped, it ends as in a crash.
@@ -89,8 +74,7 @@ impl RestProxy {
         let url = server.urls().first().unwrap_or(&own).reachable().to_string();
         let admin = AdminClient::with_security(config.admin.1.clone(), config.admin.0.clone());
         let cluster = admin.describe_cluster(DescribeCluster::default()).await;
-        let cluster = cluster
-            .map_err(|error| StartError { message: error.to_string(), is_permanent: false })?;
+        let cluster = cluster.map_err(|error| StartError::new(error, false))?;
         let producer =
             Producer::with_security(config.producer.1.clone(), config.producer.0.clone());
         let (stop, stopping) = watch::channel(false);

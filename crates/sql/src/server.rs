@@ -18,34 +18,15 @@ use headwater_client::internal::ExponentialBackoff;
 use headwater_http::Server;
 use headwater_http::internal::Authorizer;
 use headwater_producer::{Producer, ProducerConfig};
-use std::fmt::{self, Display};
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// A server could not start, or cannot go on.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{message}")]
-pub struct StartError {
-    message: String,
-    is_permanent: bool,
-}
-
-impl StartError {
-    fn new(cause: impl Display, is_permanent: bool) -> Self {
-        Self { message: cause.to_string(), is_permanent }
-    }
-
-    fn permanent(cause: impl Display) -> Self {
-        Self::new(cause, true)
-    }
-
-    /// Whether a person must act before another start can succeed. Otherwise the brokers have not answered.
-    pub fn is_permanent(&self) -> bool {
-        self.is_permanent
-    }
+headwater_http::internal::start_error! {
+    /// A server could not start, or cannot go on.
 }
 
 /// A SQL server in this process. If it is dropped, it ends as in a crash.

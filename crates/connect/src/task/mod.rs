@@ -183,7 +183,7 @@ pub(crate) struct Runtime(Arc<Shared>);
 impl Runtime {
     pub async fn start(config: &WorkerConfig, plugins: Plugins) -> Result<Self, StartError> {
         let worker = Environment::new(config).map_err(|it| StartError::new(joined(&it), true))?;
-        for warning in worker.check_defaults().map_err(|it| StartError::new(it, true))? {
+        for warning in worker.check_defaults().map_err(StartError::permanent)? {
             tracing::warn!("the worker's setting {warning}");
         }
         let store = match &config.mode {

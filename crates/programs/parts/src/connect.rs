@@ -198,8 +198,7 @@ impl Service for ConnectService {
             let apply = move |level: &str| changed.set(level).map_err(|it| it.to_string());
             worker = worker.log_filter(move || read.text(), apply);
         }
-        let worker = worker.start().await;
-        let worker = worker.map_err(|error| Fault::new(&error, error.is_permanent()))?;
+        let worker = worker.start().await?;
         let facts = [listens_on(worker.url()), self.warnings.clone()].concat();
         Ok((worker, facts))
     }

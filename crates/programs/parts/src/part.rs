@@ -11,6 +11,8 @@ use std::pin::Pin;
 use std::sync::Arc;
 use tokio::sync::{oneshot, watch};
 
+pub(crate) use headwater_http::internal::Fault;
+
 /// A part that the program can run.
 pub(crate) struct Kind {
     /// Its subcommand, and its name in `--without`.
@@ -110,27 +112,5 @@ impl Stop {
     pub async fn wished(&mut self) {
         // A supervisor that is gone wishes the same.
         let _ = self.0.wait_for(|is_wished| *is_wished).await;
-    }
-}
-
-/// The reason why a run has ended.
-#[derive(Clone, Debug)]
-pub(crate) struct Fault {
-    pub text: String,
-    /// Another attempt would fail alike, until the user acts.
-    pub is_permanent: bool,
-}
-
-impl Fault {
-    pub fn new(text: impl ToString, is_permanent: bool) -> Fault {
-        Fault { text: text.to_string(), is_permanent }
-    }
-
-    pub fn permanent(text: impl ToString) -> Fault {
-        Fault::new(text, true)
-    }
-
-    pub fn passing(text: impl ToString) -> Fault {
-        Fault::new(text, false)
     }
 }

@@ -35,9 +35,7 @@ impl Service for RegistryService {
     }
 
     async fn start(&self, config: RegistryConfig) -> Result<(Registry, Facts), Fault> {
-        let registry = Registry::start(config).await;
-        let registry = registry
-            .map_err(|error| Fault::new(&error, error.is_permanent() || error.is_rejection()))?;
+        let registry = Registry::start(config).await?;
         let facts = listens_on(registry.url());
         Ok((registry, facts))
     }

@@ -35,8 +35,7 @@ impl Service for RestService {
     }
 
     async fn start(&self, config: RestConfig) -> Result<(RestProxy, Facts), Fault> {
-        let proxy = RestProxy::start(config).await;
-        let proxy = proxy.map_err(|error| Fault::new(&error, error.is_permanent()))?;
+        let proxy = RestProxy::start(config).await?;
         let facts = listens_on(proxy.url());
         Ok((proxy, facts))
     }

@@ -109,8 +109,7 @@ impl Service for SqlService {
     }
 
     async fn start(&self, config: SqlConfig) -> Result<(SqlServer, Facts), Fault> {
-        let server = SqlServer::start(config).await;
-        let server = server.map_err(|error| Fault::new(&error, error.is_permanent()))?;
+        let server = SqlServer::start(config).await?;
         let facts = listens_on(server.url());
         Ok((server, facts))
     }

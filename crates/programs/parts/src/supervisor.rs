@@ -146,7 +146,7 @@ mod tests {
                 note("runs");
                 let step = self.steps.get(self.runs.fetch_add(1, Ordering::Relaxed)).copied();
                 if let Some(Step::Refuse { is_permanent }) = step {
-                    return Err(Fault { text: "refused".to_owned(), is_permanent });
+                    return Err(Fault::new("refused", is_permanent));
                 }
                 started.send(Facts::new()).unwrap();
                 match step {
