@@ -72,6 +72,24 @@ pub async fn modes_and_keys<S>(db: &Database<S>) {
     assert_eq!(db.ask("SELECT id, record_value FROM r").await, ["1|text"]);
     let mut task = db.task(&format!("{more} fields.whitelist=a")).await;
     assert!(rejection(&mut task, string()).await.contains("field lists"));
+    all_columns_of_a_key_find_the_row_and_all_others_change(db).await;
+}
+
+async fn all_columns_of_a_key_find_the_row_and_all_others_change<S>(db: &Database<S>) {
+    db.clear().await;
+    let int = |name, number: i32| (name, optional(Type::Int32), Value::from(number));
+    let key = |a, b| fields(vec![int("a", a), int("b", b)]);
+    let record =
+        |a, b, x: i32| Record::new("t", key(a, b), fields(vec![int("x", x), int("y", -x)]));
+    let mut task = db.task(UPSERT).await;
+    let first = vec![record(1, 1, 1), record(1, 2, 2), record(2, 1, 3), record(2, 2, 4)];
+    assert!(put(&mut task, 0, first).await.is_empty());
+    let changes = vec![record(1, 2, 5), Record::new("t", key(2, 2), Data::NULL)];
+    assert!(put(&mut task, 4, changes).await.is_empty());
+    let mut task = db.task("insert.mode=update pk.mode=record_key").await;
+    assert!(put(&mut task, 6, vec![record(2, 1, 6)]).await.is_empty());
+    let rows = db.ask("SELECT a, b, x, y FROM t ORDER BY a, b").await;
+    assert_eq!(rows, ["1|1|1|-1", "1|2|5|-5", "2|1|6|-6"]);
 }
 
 #[tokio::test]
