@@ -11,7 +11,7 @@ use crate::session::{SERVICE, Session};
 use axum::Extension;
 use axum::body::Bytes;
 use axum::extract::State;
-use axum::http::{HeaderMap, header};
+use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use base64::Engine;
@@ -19,7 +19,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use headwater_client::core::admin::DescribeCluster;
 use headwater_client::{AdminClient, AdminError, CallError, ConnectionError};
 use headwater_http::Principal;
-use headwater_http::internal::{PeerAddress, Permissions, failed_login};
+use headwater_http::internal::{LoginThrottle, PeerAddress, Permissions, failed_login};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use std::net::IpAddr;
@@ -48,6 +48,7 @@ type ByToken = std::collections::HashMap<String, (Instant, Arc<Session>)>;
 pub(crate) struct Logins {
     by_token: Mutex<ByToken>,
     checks: Semaphore,
+    throttle: LoginThrottle,
     /// The cookie's name has the port, because a browser shares cookies between the ports of a host.
     cookie: String,
 }
@@ -68,7 +69,7 @@ pub(crate) fn add(calls: &mut Calls) {
 impl Logins {
     pub fn new(port: u16) -> Logins {
         let (checks, cookie) = (Semaphore::new(CHECKS_AT_ONCE_MAX), format!("headwater-{port}"));
-        Logins { by_token: Mutex::default(), checks, cookie }
+        Logins { by_token: Mutex::default(), checks, throttle: LoginThrottle::default(), cookie }
     }
 
     /// The session of a request's cookie.
@@ -133,7 +134,13 @@ async fn log_in(
     if body.len() > CREDENTIALS_BYTES_MAX {
         return Err(Failure::bad("The name or the password is too long"));
     }
-    let session = Arc::new(open(&shared, &parse(&body)?, address).await?);
+    let credentials: Credentials = parse(&body)?;
+    // The client trims its settings, so all these spellings are one user.
+    let login = (credentials.user.trim(), credentials.password.trim());
+    let is_wrong = |failure: &Failure| failure.status == StatusCode::FORBIDDEN;
+    let opened =
+        shared.logins.throttle.run(address, login, open(&shared, login, address), is_wrong);
+    let session = Arc::new(opened.await.ok_or_else(|| Failure::unavailable(LoginThrottle::BUSY))??);
     let token = shared.logins.admit(&session)?;
     let log = Permissions::unrestricted(SERVICE, session.principal.clone()).at(address);
     log.audit("log in", SERVICE, "succeeded");
@@ -153,11 +160,12 @@ async fn log_in(
 }
 
 /// Tries the mechanisms in their order.
-async fn open(shared: &Shared, credentials: &Credentials, address: IpAddr) -> Outcome<Session> {
-    // The client trims its settings, so all these spellings are one user.
-    let (user, password) = (credentials.user.trim(), credentials.password.trim());
-    let busy = |_| Failure::unavailable("Too many people log in at once").remedy("Try again.");
-    let _place = shared.logins.checks.try_acquire().map_err(busy)?;
+async fn open(
+    shared: &Shared,
+    (user, password): (&str, &str),
+    address: IpAddr,
+) -> Outcome<Session> {
+    let _place = shared.logins.checks.acquire().await;
     let mut reasons = Vec::new();
     for mechanism in &shared.config.mechanisms {
         let Ok(clients) = shared.config.clients(Some(Login { mechanism, user, password })) else {

@@ -123,7 +123,8 @@ impl KafkaLogin {
             return Ok(last.principal.clone());
         }
         let (at, first) = (Instant::now(), last.as_ref().map(|last| last.mechanism));
-        let outcome = timeout(CHECK_TIME_MAX, self.log_in(credentials, first)).await;
+        // The box keeps the state of a connection out of each request's future.
+        let outcome = timeout(CHECK_TIME_MAX, Box::pin(self.log_in(credentials, first))).await;
         match (outcome.unwrap_or_else(|_| Err(late())), last.take()) {
             (Ok((mechanism, principal)), _) => {
                 Ok(last.insert(Success { at, checked: at, mechanism, principal }).principal.clone())

@@ -53,6 +53,7 @@ mod socket;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
 pub mod testing;
+mod throttle;
 mod tls;
 mod users;
 
@@ -76,5 +77,6 @@ pub mod internal {
     pub use crate::login::NODE_LOGIN;
     pub use crate::ports::Ports;
     pub use crate::start_error;
+    pub use crate::throttle::LoginThrottle;
     pub use headwater_security::acl::Operation;
 }

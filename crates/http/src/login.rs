@@ -3,6 +3,7 @@
 use crate::files::{self, Watched};
 use crate::kafka_login::{self, Credentials, Failure, KafkaLogin};
 use crate::settings::{Given, SettingsError};
+use crate::throttle::LoginThrottle;
 use crate::users::{User, Users};
 use axum::http::{HeaderMap, HeaderValue, header};
 use base64::Engine;
@@ -10,6 +11,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use headwater_security::{Principal, Secret, jaas};
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
+use std::net::IpAddr;
 
 const METHOD: &str = "authentication.method";
 const REALM: &str = "authentication.realm";
@@ -38,6 +40,7 @@ pub(crate) struct Login {
     kafka: Option<KafkaLogin>,
     /// The hash of [`NODE_LOGIN`].
     node: Option<Secret>,
+    throttle: LoginThrottle,
 }
 
 #[derive(Debug)]
@@ -56,7 +59,7 @@ pub(crate) enum Denied {
     /// They are wrong. The reason is only for the log.
     Rejected(String),
     LacksRole,
-    /// No broker could check them.
+    /// No broker could check them, or the throttle has given them no turn.
     Unchecked(String),
 }
 
@@ -104,7 +107,7 @@ impl Login {
         }
         let file = path.map(|path| UsersFile::read(given, path)).transpose()?;
         let node = given.get(NODE_LOGIN).map(|login| Secret::from(Sha256::digest(login).to_vec()));
-        Ok(Login { challenge, skip_paths, file, kafka, node })
+        Ok(Login { challenge, skip_paths, file, kafka, node, throttle: LoginThrottle::default() })
     }
 
     /// Whether a path needs no login.
@@ -125,18 +128,35 @@ impl Login {
         &self,
         headers: &HeaderMap,
         certified: &Principal,
+        address: IpAddr,
     ) -> Result<Principal, Denied> {
         let Some(header) = headers.get(header::AUTHORIZATION) else {
             let counts = self.kafka.is_some() && *certified != Principal::anonymous();
             return counts.then(|| certified.clone()).ok_or(Denied::Missing);
         };
         let credentials = credentials(header).ok_or(Denied::Missing)?;
-        if let (Some(node), Credentials::Password { user, password }) = (&self.node, &credentials)
+        let login = match &credentials {
+            Credentials::Password { user, password } => (user.as_str(), password.as_str()),
+            Credentials::Token(token) => (token.as_str(), ""),
+        };
+        let is_wrong = |denied: &Denied| matches!(denied, Denied::Rejected(_));
+        let outcome = self.throttle.run(address, login, self.verify(&credentials), is_wrong).await;
+        outcome.unwrap_or_else(|| Err(Denied::Unchecked(LoginThrottle::BUSY.to_owned())))
+    }
+
+    /// Checks the credentials of an admitted request again.
+    pub async fn still_admits(&self, header: &HeaderValue) -> bool {
+        let Some(credentials) = credentials(header) else { return false };
+        self.verify(&credentials).await.is_ok()
+    }
+
+    async fn verify(&self, credentials: &Credentials) -> Result<Principal, Denied> {
+        if let (Some(node), Credentials::Password { user, password }) = (&self.node, credentials)
             && Sha256::digest(format!("{user}:{password}")).as_slice() == node.expose()
         {
             return Ok(Principal::user(user));
         }
-        if let (Some(file), Credentials::Password { user, password }) = (&self.file, &credentials)
+        if let (Some(file), Credentials::Password { user, password }) = (&self.file, credentials)
             && let Some(outcome) = file.check(user, password)
         {
             return outcome;
@@ -144,7 +164,7 @@ impl Login {
         let Some(kafka) = &self.kafka else {
             return Err(Denied::Rejected("the users file has no such credentials".to_owned()));
         };
-        kafka.check(&credentials).await.map_err(|failure| match failure {
+        kafka.check(credentials).await.map_err(|failure| match failure {
             Failure::Rejected(reason) => Denied::Rejected(reason),
             Failure::Unavailable(reason) => Denied::Unchecked(reason),
         })

@@ -149,7 +149,7 @@ async fn decide(
 
 async fn log_in(caller: &Caller, parts: &Parts) -> Result<Principal, Refusal> {
     let Some(login) = &caller.shared.settings.login else { return Ok(caller.principal.clone()) };
-    let outcome = login.check(&parts.headers, &caller.principal).await;
+    let outcome = login.check(&parts.headers, &caller.principal, caller.address).await;
     if let Err(Denied::Rejected(reason)) = &outcome {
         access::failed_login(caller.shared.service.name, caller.address, reason);
     }

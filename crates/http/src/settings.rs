@@ -161,9 +161,9 @@ impl HttpSettings {
     /// Whether the password or token of an admitted request is still valid. A stream asks every few seconds.
     #[doc(hidden)]
     pub async fn still_admits(&self, headers: &axum::http::HeaderMap) -> bool {
-        let has_credentials = headers.contains_key(axum::http::header::AUTHORIZATION);
-        let Some(login) = self.login.as_ref().filter(|_| has_credentials) else { return true };
-        login.check(headers, &crate::Principal::anonymous()).await.is_ok()
+        let header = headers.get(axum::http::header::AUTHORIZATION);
+        let Some((login, header)) = self.login.as_ref().zip(header) else { return true };
+        login.still_admits(header).await
     }
 
     /// Whether a request comes from no page, from a page of this server, or from an allowed one. The server checks this

@@ -65,6 +65,10 @@ async fn the_nodes_own_login_counts_beside_the_others() {
         start(&format!("authentication.users.file={users}\nauthentication.node.user.info=n:a:b"))
             .await;
     assert_eq!(server.ask("GET /", &[&basic("n:a:b")]).await.brief(), (200, "User:n"));
-    assert_eq!(server.ask("GET /", &[&basic("n:a")]).await.status, 401);
+    let began = std::time::Instant::now();
+    for guess in ["n:a", "n:b"] {
+        assert_eq!(server.ask("GET /", &[&basic(guess)]).await.status, 401);
+    }
+    assert!(began.elapsed().as_secs() >= 1, "the second guess has not waited");
     assert_eq!(server.ask("GET /", &[&basic("bob:builder")]).await.status, 200);
 }
