@@ -107,6 +107,7 @@ impl Handler {
     async fn change(&self, parts: &Parts, request: &Arc<Request>) -> Result<Response, Refusal> {
         let deadline = Instant::now() + self.patience;
         let mut roles = self.shared.role.subscribe();
+        let checks_acls = parts.extensions.get().is_some_and(Permissions::is_enforced);
         loop {
             let role = roles.borrow_and_update().clone();
             let is_current = role == Role::Leader || self.catch_up().await;
@@ -116,7 +117,7 @@ impl Handler {
                 Ok(decision) => {
                     decision.records.is_empty() && (is_current || request.is_registration())
                 }
-                Err(_) => is_current,
+                Err(refusal) => is_current || refusal.code == Code::Forbidden,
             };
             if is_final {
                 return decided.outcome.map(|decision| success(decision.body));
@@ -132,6 +133,12 @@ impl Handler {
                         refused(unknown("the registries disagree about their leader"));
                     response.headers_mut().insert(NOT_MADE, HeaderValue::from_static("true"));
                     return Ok(response);
+                }
+                // The error may have come before a check of permissions, and a leader of 0.1.1 makes none.
+                Role::Follower(_) if checks_acls && decided.outcome.is_err() => {
+                    Err(Failure::NotMade(
+                        Code::Timeout.because("The registry cannot read its topic to the end."),
+                    ))
                 }
                 Role::Follower(leader) => self.forward(&leader, parts, request, deadline).await,
                 Role::Leaderless(reason) => Err(Failure::Refused(unknown(reason))),

@@ -115,6 +115,28 @@ async fn the_acls_of_the_caller_decide_also_through_a_follower() {
     assert_eq!(call_as("nobody", &open, "GET /schemas/ids/2", Value::Null).await.0, 200);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_follower_that_cannot_catch_up_leaves_no_denial_to_its_leader() {
+    let cluster = Secured::start();
+    cluster.allow(&[Operation::Write], Resource::literal(ResourceType::Topic, "guarded")).await;
+    // Like a registry of 0.1.1, the leader checks nothing.
+    let leader = cluster.registry("root", &[("authorization.enabled", "false")]).await.unwrap();
+    let money = call_as("root", &leader, "POST /subjects/Money/versions", schema("Money")).await;
+    assert_eq!(money.0, 200);
+    let follower = cluster.registry("root", &[("leader.eligibility", "false")]).await.unwrap();
+    let register = "POST /subjects/guarded-value/versions";
+    assert_eq!(call_as("registry", &follower, register, schema("Order")).await.0, 200);
+
+    cluster.broker.pause();
+    let order = json!({
+        "schema": r#"{"type":"record","name":"Order","fields":[{"name":"m","type":"Money"}]}"#,
+        "references": [{"name": "Money", "subject": "Money", "version": 1}],
+    });
+    let (status, answer) = call_as("registry", &follower, register, order).await;
+    cluster.broker.resume();
+    assert_eq!(status, 403, "{answer}");
+}
+
 #[tokio::test]
 async fn a_registry_without_its_user_or_acls_frees_all_and_can_start_later() {
     use Operation::{Create, Describe, DescribeConfigs, Read, Write};
