@@ -30,6 +30,10 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 /// A registry marks its answer to a forwarded change with this header if it has not made the change.
 const NOT_MADE: &str = "x-change-not-made";
 
+/// `/readyz` needs no login, and the obstacle's own text names the topic.
+const NOT_READY: &str =
+    "the registry's topic is unsafe or has lost records; the log has the reason";
+
 pub(crate) struct Handler {
     pub shared: Arc<Shared>,
     pub jobs: mpsc::Sender<Job>,
@@ -45,7 +49,7 @@ impl Handler {
         let router = Router::new().fallback(async move |request| handler.handle(request).await);
         Service::new("registry", router)
             .guarded_by_path(authorizer, ROUTES, canonical_path)
-            .ready(move || for_ready.obstacle().map_or(Ok(()), Err))
+            .ready(move || for_ready.obstacle().map_or(Ok(()), |_| Err(NOT_READY.to_owned())))
             .metrics(move |out| out.push_str(&metrics(&for_metrics).to_string()))
             .errors(|status, message| error_answer(status, status.as_u16(), message))
     }

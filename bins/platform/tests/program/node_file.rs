@@ -151,7 +151,7 @@ async fn services_share_the_nodes_certificate_and_follow_its_renewal() {
 }
 
 #[tokio::test]
-async fn a_rejected_service_shows_its_reason_and_comes_up_once_it_has_its_acls() {
+async fn a_rejected_service_logs_its_reason_and_comes_up_once_it_has_its_acls() {
     let folder = TempDir::new().unwrap();
     let lines = format!(
         "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0
@@ -179,8 +179,10 @@ async fn a_rejected_service_shows_its_reason_and_comes_up_once_it_has_its_acls()
     assert_eq!(ask(&registry, "GET /healthz", "", "").0, 200);
     for request in ["GET /readyz", "GET /subjects"] {
         let (status, text) = ask(&registry, request, "", "");
-        assert!(status == 503 && text.contains("_schemas") && text.contains("ACLs"), "{text}");
+        assert!(status == 503 && text.contains("is down") && !text.contains("_schemas"), "{text}");
     }
+    let reason = all.after("failed; it restarts after a pause part=\"registry\"");
+    assert!(reason.contains("_schemas") && reason.contains("ACLs"), "{reason}");
     let metrics = || ask(&registry, "GET /metrics", "", "").1;
     assert!(metrics().contains("headwater_platform_part_up{part=\"registry\"} 0\n"));
     assert!(!metrics().contains("headwater_platform_part_restarts_total{part=\"registry\"} 0\n"));

@@ -223,10 +223,12 @@ impl Herder {
         self.change(name, Change::Offsets(offsets)).await.map(drop)
     }
 
-    /// The reason why this worker cannot do its work now, if there is one.
+    /// Fails while this worker cannot do its work. Callers without a login read the text, so it names no group.
     pub(crate) fn health(&self) -> Result<(), String> {
         match &*self.shared.role.borrow() {
-            Role::Outside(reason) => Err(reason.clone()),
+            Role::Outside(_) => {
+                Err("The worker is not in its group. Its log has the reason.".to_owned())
+            }
             Role::Leader { .. } | Role::Follower(_) => Ok(()),
         }
     }

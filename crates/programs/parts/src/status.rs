@@ -39,10 +39,10 @@ impl Statuses {
         self.0.borrow().iter().find(|status| status.name == name).cloned().unwrap_or_default()
     }
 
-    /// The reason why a part does not serve.
+    /// Tells callers without a login that a part does not serve. A fault's text may quote settings, users and topics.
     pub fn obstacle(&self, name: &str) -> String {
         match self.of(name).fault {
-            Some(fault) => format!("{name} is down, and retries: {}", fault.text),
+            Some(_) => format!("{name} is down, and retries; the log has the reason"),
             None => format!("{name} is starting"),
         }
     }

@@ -68,7 +68,7 @@ async fn survey(session: &Session) -> Outcome<Health> {
             "service_not_ready",
             "services that do not answer or are not ready",
             not_ready,
-            "read the service's log, and its `/readyz`",
+            "read the service's log",
         ),
         (
             "connector_failed",

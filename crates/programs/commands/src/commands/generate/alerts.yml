@@ -180,7 +180,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The service {{ $labels.part }} at {{ $labels.instance }} does not serve"
-          description: "It keeps trying to start. Its /readyz and the node's log have the reason."
+          description: "It keeps trying to start. The node's log has the reason."
 
       - alert: HeadwaterServiceRestarts
         expr: |
