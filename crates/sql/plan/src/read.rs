@@ -39,7 +39,7 @@ pub(crate) fn rows(
             decoded.and_then(|decoded| peeker.time(&decoded, record).ok()).unwrap_or(-1)
         }));
     }
-    Ok(topology.raw_stream(&source.topic, time, move |record, partition, offset| {
+    Ok(topology.raw_source(&source.topic, time, move |record, partition, offset| {
         reader.read(record, partition, offset).map_err(failure)
     }))
 }

@@ -17,6 +17,7 @@ mod windows;
 
 pub use grouped::{Cogrouped, Grouped, GroupedTable, Sessions};
 pub use processor::{Context, Processor};
+pub use raw::SourceRecord;
 #[doc(hidden)]
 pub use raw::{Draft, RawTime};
 pub use stores::{KeyValueStore, SessionStore, Store, StoreId, VersionedStore, WindowStore};

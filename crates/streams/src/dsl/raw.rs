@@ -1,11 +1,29 @@
 //! Sources and sinks whose formats are chosen at run time. Streaming SQL uses them.
 
 use super::{Place, Stream, Topology};
-use crate::data::{Item, RawRecord};
+use crate::data::{Header, Item, RawRecord};
 use crate::error::{BoxError, TaskError};
 use crate::graph::{Node, Role, Step, step};
 use crate::task::Route;
 use std::sync::Arc;
+
+/// A record as its topic holds it, for [`Topology::raw_stream`].
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct SourceRecord<'a> {
+    /// `None` stands for null.
+    pub key: Option<&'a [u8]>,
+    /// `None` stands for null.
+    pub value: Option<&'a [u8]>,
+    /// Milliseconds since 1970.
+    pub timestamp: i64,
+    /// The headers, in their order.
+    pub headers: &'a [Header],
+    /// The partition of the topic.
+    pub partition: i32,
+    /// The offset in that partition.
+    pub offset: i64,
+}
 
 /// Gives the time of a record before a task processes it, or -1 if the record is bad.
 #[doc(hidden)]
@@ -42,10 +60,48 @@ impl Topology {
         self.0.graph().on_rejected = Some(Arc::new(rule));
     }
 
+    /// Reads a topic with a closure, for a format that is known only at run time or depends on a header.
+    ///
+    /// `read` gives a key and a value. With `None` the record is dropped, counted and logged. An error follows the
+    /// topology's [rule](crate::OnError). No other source may read the topic.
+    ///
+    /// As after [`map`](Stream::map), a later operator with state repartitions the records. If the keys keep their
+    /// bytes, [`assume_partitioned`](Stream::assume_partitioned) avoids that.
+    ///
+    /// ```
+    /// use headwater_streams::{TestDriver, Topology};
+    ///
+    /// let mut app = Topology::new("app");
+    /// let lines = app.raw_stream("lines", |record| {
+    ///     let Some(bytes) = record.value else { return Ok(None) };
+    ///     Ok(Some((record.offset, str::from_utf8(bytes)?.to_owned())))
+    /// });
+    /// lines.to("numbered");
+    ///
+    /// let mut driver = TestDriver::new(&app)?;
+    /// driver.send("lines", (), (), 1_000)?;
+    /// driver.send("lines", (), "hello", 2_000)?;
+    /// let read = driver.read::<i64, String>("numbered")?;
+    /// assert_eq!((read.len(), read[0].key, read[0].timestamp), (1, 1, 2_000));
+    /// # Ok::<(), headwater_streams::BoxError>(())
+    /// ```
+    pub fn raw_stream<K: Item, V: Item>(
+        &mut self,
+        topic: &str,
+        read: impl Fn(SourceRecord<'_>) -> Result<Option<(K, V)>, BoxError> + Send + Sync + 'static,
+    ) -> Stream<K, V> {
+        let source = self.raw_source(topic, None, move |record, partition, offset| {
+            let RawRecord { key, value, timestamp, headers } = record;
+            let pair = read(SourceRecord { key, value, timestamp, headers, partition, offset })?;
+            Ok(pair.map(|(key, value)| (key, value, timestamp)))
+        });
+        Stream::rekeyed(source.place)
+    }
+
     /// Reads a topic. `read` gets a record with its partition and offset, and gives a key, a value
     /// and a timestamp, or `None` to drop the record.
     #[doc(hidden)]
-    pub fn raw_stream<K: Item, V: Item>(
+    pub fn raw_source<K: Item, V: Item>(
         &mut self,
         topic: &str,
         time: Option<RawTime>,

@@ -1,5 +1,6 @@
 //! The settings of an application, under the names that Java's Kafka Streams has for them.
 
+use crate::core::{Plan, TopicKind};
 use headwater_client::{Address, Client, ClientConfig, ConfigError, Security, parse_bootstrap};
 use headwater_consumer::{ConsumerConfig, GroupSettings, Isolation};
 use headwater_producer::{ProducerConfig, TransactionalConfig};
@@ -114,8 +115,20 @@ impl StreamsConfig {
         Self { security: Some(Arc::new(security)), ..self }
     }
 
-    /// The offset in each partition of a topic where the application starts if its group has none.
-    #[doc(hidden)]
+    /// Sets where the application starts to read a source topic. `offsets` has one offset for each partition, from
+    /// partition 0 on.
+    ///
+    /// A committed offset wins, so a restart continues where the application has stopped. An offset beyond the end
+    /// means the end. A deleted offset and a partition beyond the list follow `auto.offset.reset`.
+    /// [`Streams::new`](super::Streams::new) rejects a negative offset, and a topic that no stream or table reads.
+    /// A global table always reads its whole topic.
+    ///
+    /// ```
+    /// use headwater_streams::StreamsConfig;
+    ///
+    /// // A batch job has processed the records before these offsets.
+    /// let config = StreamsConfig::new("localhost:9092").start_at("orders", vec![1_200, 0, 87]);
+    /// ```
     #[must_use]
     pub fn start_at(mut self, topic: &str, offsets: Vec<i64>) -> Self {
         self.starts.insert(topic.to_owned(), offsets);
@@ -160,6 +173,26 @@ impl StreamsConfig {
             }
         };
         Ok(Client::with_transport(self.parse("headwater-streams")?.client, Box::new(security)))
+    }
+
+    /// A misspelt topic would silently start elsewhere.
+    pub(super) fn check_starts(&self, plan: &Plan) -> Result<(), ConfigError> {
+        let sources = plan.subtopologies.iter().flat_map(|it| &it.sources);
+        let sources: Vec<_> = sources.filter_map(|index| plan.topics.get(*index)).collect();
+        for (topic, offsets) in &self.starts {
+            if !sources.iter().any(|it| it.name == *topic && it.kind == TopicKind::External) {
+                return Err(ConfigError::value(
+                    "start_at",
+                    topic,
+                    "a topic of a stream or a table",
+                ));
+            }
+            if let Some(offset) = offsets.iter().find(|offset| **offset < 0) {
+                let name = format!("start_at({topic})");
+                return Err(ConfigError::value(&name, &offset.to_string(), "an offset from 0"));
+            }
+        }
+        Ok(())
     }
 
     /// Refuses a cluster or a protection that the shared connections would not give.

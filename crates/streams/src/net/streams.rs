@@ -82,6 +82,7 @@ impl Streams {
             topology.on_error(OnError::DeadLetter(topic));
         }
         let plan = topology.plan()?;
+        config.check_starts(&plan)?;
         let stages = if settings.watermarks { Stages::of(&plan) } else { Stages::default() };
         if !stages.is_empty() && config.get("commit.interval.ms").is_none() {
             settings.commit_interval_ms = COMMIT_INTERVAL_MS;

@@ -1,8 +1,8 @@
 //! Topics, topologies and records that do not fit.
 
 use crate::shop::{CITIES, Instance, Shop, soon, topology, until};
-use headwater_client::admin::{DeleteRecords, PartitionKey};
-use headwater_streams::{OnError, TaskPhase, Topology};
+use headwater_client::admin::{DeleteRecords, OffsetSpec, PartitionKey};
+use headwater_streams::{OnError, Streams, TaskPhase, Topology};
 
 #[tokio::test]
 async fn missing_and_mismatched_topics_are_named() {
@@ -99,6 +99,25 @@ async fn a_result_that_the_broker_refuses_stops_the_application() {
                 .contains("MESSAGE_TOO_LARGE")
         );
         assert!(!shop.customer.is_consumed("orders").await);
+    }
+}
+
+#[tokio::test]
+async fn start_at_is_checked_and_counts_until_the_first_commit() {
+    let shop = Shop::open(&[]).await;
+    for (topic, offset, text) in [("order", 0, "start_at=order"), ("orders", -1, "from 0")] {
+        let config = shop.config("only").start_at(topic, vec![offset]);
+        let error = Streams::new(topology(), config).err().unwrap().to_string();
+        assert!(error.contains(text), "{error}");
+    }
+    shop.customer.order(2).await;
+    let ends = shop.customer.offsets("orders", OffsetSpec::Latest).await.unwrap();
+    for round in 1..=2 {
+        shop.customer.order(1).await;
+        let config = shop.config("only").start_at("orders", ends.clone());
+        let copy = Instance::start(topology(), config);
+        shop.customer.expect(round).await;
+        copy.close().await;
     }
 }
 

@@ -74,6 +74,14 @@ fn the_cache_passes_on_the_last_update_of_each_key() {
 }
 
 #[test]
+fn a_raw_stream_may_change_its_keys() {
+    let mut topology = Topology::new("app");
+    let stream = topology.raw_stream("in", |record| Ok(Some((record.offset, record.timestamp))));
+    stream.group_by_key().count("counts");
+    assert!(topology.describe().contains("counts-repartition"), "{topology:?}");
+}
+
+#[test]
 fn a_session_takes_a_record_in_the_last_millisecond_of_its_grace_period() {
     let mut topology = Topology::new("app");
     let group = topology.stream::<i64, i64>("in").group_by_key();
