@@ -5,6 +5,8 @@ use crate::providers::Providers;
 use headwater_client::{CLIENT_SETTINGS, Security};
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
 use headwater_http::HttpSettings;
+use headwater_settings::internal::Secrets;
+pub(crate) use headwater_settings::internal::joined;
 use headwater_state_topic::{Connect, TopicSpec};
 use std::fmt::{self, Display};
 use std::path::PathBuf;
@@ -222,8 +224,9 @@ pub(crate) struct Advertised {
 pub struct WorkerConfig {
     /// All settings, with the references to config providers resolved. It always has `bootstrap.servers`.
     pub(crate) properties: Properties,
-    /// The same with the references, which show the values that are secret.
-    pub(crate) given: Properties,
+    pub(crate) providers: Providers,
+    /// The values that the providers gave for `properties`.
+    pub(crate) secrets: Secrets,
     pub(crate) connect: Connect,
     pub(crate) http: HttpSettings,
     pub(crate) group_id: String,
@@ -247,7 +250,8 @@ impl WorkerConfig {
     /// A value is wrong, or a protecting setting cannot be honoured.
     pub fn from_properties(given: Properties) -> Result<Self, ConfigError> {
         let providers = Providers::from_properties(&given).map_err(ConfigError::new)?;
-        let mut properties = providers.resolve(&given).map_err(ConfigError::new)?;
+        let mut secrets = Secrets::default();
+        let mut properties = providers.resolve(&given, &mut secrets).map_err(ConfigError::new)?;
         let table = Self::settings();
         let settings =
             Settings::parse(&table, &properties).map_err(|it| ConfigError(joined(&it)))?;
@@ -301,7 +305,8 @@ impl WorkerConfig {
         Ok(Self {
             connect: Connect::from_properties(client).map_err(ConfigError::new)?,
             properties,
-            given,
+            providers,
+            secrets,
             http,
             group_id: settings.text(GROUP).to_owned(),
             mode,
@@ -325,11 +330,6 @@ impl WorkerConfig {
     pub fn is_standalone(&self) -> bool {
         matches!(self.mode, Mode::Standalone { .. })
     }
-}
-
-/// All findings in one line.
-pub(crate) fn joined(findings: &[Finding]) -> String {
-    findings.iter().map(Finding::to_string).collect::<Vec<_>>().join("; ")
 }
 
 fn is_of_client(name: &str) -> bool {

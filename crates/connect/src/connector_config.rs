@@ -168,15 +168,17 @@ pub(crate) fn read(
     given: &Properties,
 ) -> (Checked, Option<(ConnectorConfig, Pipeline)>) {
     let mut checked = Checked::default();
-    let resolved = checked.keep(worker.providers.resolve(given).map_err(|it| vec![it]));
-    let plugin = match resolved.as_ref().unwrap_or(given).get(CLASS.name) {
+    let mut secrets = worker.secrets.clone();
+    let resolved = worker.providers.resolve(given, &mut secrets);
+    let resolved = checked.keep(resolved.map_err(|it| vec![it]));
+    let config = resolved.as_ref().unwrap_or(given);
+    let plugin = match config.get(CLASS.name) {
         Some(class) => plugins.find(class),
         None => Err(Finding::new(CLASS.name, "it is required")),
     };
     checked.plugin = checked.keep(plugin.map_err(|it| vec![it]));
     let table = checked.plugin.as_ref().map_or(&[][..], |it| it.connector().settings());
-    let mut secrets = worker.secrets.clone();
-    secrets.add(&worker.providers, table, given);
+    secrets.add_passwords(table, config);
     let parts = resolved
         .zip(checked.plugin.clone())
         .and_then(|(resolved, plugin)| parts(worker, plugin, &resolved, &secrets, &mut checked));

@@ -1,7 +1,4 @@
-//! `config.providers` (KIP-297): replaces `${NAME:PATH:KEY}` and `${NAME:KEY}` in a config.
-//!
-//! Java leaves a reference in place if it finds no value. Here that is an error, because the
-//! reference would become a password that anybody can guess.
+//! The worker's config providers, and the limits on what a connector may read through them.
 //!
 //! A caller of the REST API can send each value that a provider gives to a server of their own. So
 //! a worker without `config.providers` has the provider `env` only while it listens on loopback
@@ -9,103 +6,103 @@
 
 use crate::builtin::folders::Folders;
 use headwater_connector::{Finding, Properties};
-use headwater_types::properties;
-use regex::bytes::{Regex, RegexBuilder};
-use std::collections::BTreeMap;
-use std::io::Read;
+use headwater_settings::internal::{
+    self as shared, PROVIDER_PACKAGE, PROVIDERS, Secrets, Source, list,
+};
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
-const PROVIDERS: &str = "config.providers";
-const PACKAGE: &str = "org.apache.kafka.common.config.provider.";
-/// The longest file that a provider reads.
-const FILE_BYTES_MAX: u64 = 1 << 20;
-/// The most that references may add to one config.
-const ADDED_BYTES_MAX: usize = 4 << 20;
 /// The beginnings of the variables that hold the platform's own settings and secrets.
 const OWN_VARIABLES: [&str; 4] = ["CONNECT_", "HEADWATER_", "KAFKA_", "SCHEMA_REGISTRY_"];
 
-/// The providers of a worker, by their names.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Providers(BTreeMap<String, Provider>);
-
+/// The providers of a worker.
 #[derive(Clone, Debug)]
-enum Provider {
-    File(Folders),
-    Directory(Folders),
-    Environment(Option<Regex>),
-    /// The `env` of a worker without `config.providers`.
-    Implicit,
+pub(crate) struct Providers {
+    listed: shared::Providers,
+    /// The worker has `env` without `config.providers`.
+    is_implicit: bool,
 }
 
 impl Providers {
     /// Reads the worker's settings. An empty `config.providers` turns all providers off.
     pub(crate) fn from_properties(worker: &Properties) -> Result<Self, Finding> {
-        let Some(names) = worker.get(PROVIDERS) else {
-            let implicit = is_private(worker).then(|| ("env".to_owned(), Provider::Implicit));
-            return Ok(Self(implicit.into_iter().collect()));
-        };
-        let parse = |name: &str| Ok((name.to_owned(), Provider::parse(name, worker)?));
-        list(names).map(parse).collect::<Result<_, _>>().map(Self)
+        let is_implicit = !worker.contains_key(PROVIDERS) && is_private(worker);
+        let env = Properties::from([
+            (PROVIDERS.to_owned(), "env".to_owned()),
+            (format!("{PROVIDERS}.env.class"), "EnvVarConfigProvider".to_owned()),
+        ]);
+        let listed = shared::Providers::parse_strictly(if is_implicit { &env } else { worker })?;
+        Ok(Self { listed, is_implicit })
     }
 
-    /// Replaces all references. A value from a provider is not searched for further ones.
-    pub(crate) fn resolve(&self, config: &Properties) -> Result<Properties, Finding> {
-        let mut room = ADDED_BYTES_MAX;
-        let resolve = |(name, text): (&String, &String)| match self.replace(text, &mut room) {
-            Ok(value) => Ok((name.clone(), value)),
-            Err(reason) => Err(Finding::new(name, reason)),
-        };
-        config.iter().map(resolve).collect()
+    /// Replaces all references, and adds their values to `secrets`.
+    pub(crate) fn resolve(
+        &self,
+        config: &Properties,
+        secrets: &mut Secrets,
+    ) -> Result<Properties, Finding> {
+        self.listed.resolve(config, self, secrets)
     }
 
     pub(crate) fn has_reference(&self, text: &str) -> bool {
-        let mut heads = text.split_inclusive('}').filter_map(|it| it.strip_suffix('}'));
-        heads.any(|head| self.reference(head).is_some())
+        let heads = text.split_inclusive('}').filter_map(|it| it.strip_suffix('}'));
+        let mut references = heads.filter_map(|head| self.split(head)?.1.split_once(':'));
+        references.any(|(name, _)| is_name(name) || self.listed.has(name))
     }
+}
 
-    /// Splits a text before a `}` into its start, a provider's name and the place of the value. Texts such as
-    /// `${topic}` are no references.
-    fn reference<'a>(&self, head: &'a str) -> Option<(&'a str, &'a str, &'a str)> {
-        let (before, inner) = head.rsplit_once("${")?;
-        let (name, place) = inner.split_once(':')?;
-        let is_name = name.starts_with(|it: char| it.is_ascii_alphabetic())
-            && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it));
-        (is_name || self.0.contains_key(name)).then_some((before, name, place))
-    }
-
-    fn replace(&self, mut text: &str, room: &mut usize) -> Result<String, String> {
-        let mut replaced = String::new();
-        while let Some((head, after)) = text.split_once('}') {
-            match self.reference(head) {
-                Some((before, name, place)) => {
-                    let value = self.0.get(name).ok_or_else(|| missing(name))?.value(place)?;
-                    *room = room.checked_sub(value.len()).ok_or_else(|| {
-                        format!("the references give more than {ADDED_BYTES_MAX} bytes")
-                    })?;
-                    replaced.extend([before, &value]);
-                }
-                None => replaced.extend([head, "}"]),
-            }
-            text = after;
+impl Source for Providers {
+    fn env(&self, name: &str) -> Result<String, String> {
+        if self.is_implicit && OWN_VARIABLES.iter().any(|it| name.starts_with(it)) {
+            return Err(format!(
+                "the variable {name} may hold a secret of the platform: \
+                 give it another name, or set the worker's {PROVIDERS}"
+            ));
         }
-        Ok(replaced + text)
+        std::env::var(name)
+            .map_err(|_| format!("the worker has no text in the environment variable {name}"))
+    }
+
+    /// It resolves links before it checks the path. As in Java, the text keeps its final line end.
+    fn read(&self, path: &str, allowed: Option<&[PathBuf]>) -> Result<String, String> {
+        let allowed = allowed.map_or_else(|| vec![PathBuf::from("/")], <[PathBuf]>::to_vec);
+        let folders = Folders::new(allowed, "the provider's allowed.paths");
+        let file = folders.open_to_read(Path::new(path)).map_err(|error| error.to_string())?;
+        let file = file.ok_or_else(|| format!("the file {path} does not exist"))?;
+        let bytes = shared::read_bounded(file)
+            .map_err(|error| format!("the file {path} cannot be read: {error}"))?;
+        String::from_utf8(bytes).map_err(|_| format!("the file {path} is not UTF-8"))
+    }
+
+    /// A connector's value may have a `${` of its own in front of a reference.
+    fn split<'a>(&self, head: &'a str) -> Option<(&'a str, &'a str)> {
+        head.rsplit_once("${")
+    }
+
+    fn check_unlisted(&self, name: &str) -> Result<(), String> {
+        let fix = match name {
+            _ if !is_name(name) => return Ok(()),
+            "env" => format!(
+                "give the worker {PROVIDERS}=env, {PROVIDERS}.env.class={PROVIDER_PACKAGE}EnvVarConfigProvider, \
+                 and the variables that connectors may read in {PROVIDERS}.env.param.allowlist.pattern"
+            ),
+            _ => format!("list it in the worker's {PROVIDERS}, and set {PROVIDERS}.{name}.class"),
+        };
+        Err(format!("the worker has no config provider '{name}': {fix}"))
+    }
+
+    fn check_file_name(&self, key: &str) -> Result<(), String> {
+        match key.contains('/') {
+            true => Err(format!("the key {key} must be the name of a file, without a directory")),
+            false => Ok(()),
+        }
     }
 }
 
-fn missing(name: &str) -> String {
-    let cure = match name {
-        "env" => format!(
-            "give the worker {PROVIDERS}=env, {PROVIDERS}.env.class={PACKAGE}EnvVarConfigProvider, \
-             and the variables that connectors may read in {PROVIDERS}.env.param.allowlist.pattern"
-        ),
-        _ => format!("list it in the worker's {PROVIDERS}, and set {PROVIDERS}.{name}.class"),
-    };
-    format!("the worker has no config provider '{name}': {cure}")
-}
-
-fn list(text: &str) -> impl Iterator<Item = &str> {
-    text.split(',').map(str::trim).filter(|item| !item.is_empty())
+/// Whether a provider could have this name. A text such as `${1:2}` is no reference.
+fn is_name(name: &str) -> bool {
+    name.starts_with(|it: char| it.is_ascii_alphabetic())
+        && name.chars().all(|it| it.is_ascii_alphanumeric() || "-_.".contains(it))
 }
 
 /// Whether only this machine can call the REST API. A worker without `listeners` is on loopback.
@@ -123,83 +120,6 @@ fn is_private(worker: &Properties) -> bool {
     hosts.all(is_loopback) && names.all(is_loopback)
 }
 
-impl Provider {
-    fn parse(name: &str, worker: &Properties) -> Result<Self, Finding> {
-        let own = |rest: &str| format!("{PROVIDERS}.{name}.{rest}");
-        let class = worker.get(&own("class")).map_or("", |class| class.trim());
-        let class = class.strip_prefix(PACKAGE).unwrap_or(class);
-        let is_env = class == "EnvVarConfigProvider";
-        if !is_env && !matches!(class, "FileConfigProvider" | "DirectoryConfigProvider") {
-            let reason = format!(
-                "it must be FileConfigProvider, DirectoryConfigProvider or EnvVarConfigProvider, \
-                 with {PACKAGE} in front"
-            );
-            return Err(Finding::new(own("class"), reason));
-        }
-        let limit = own(if is_env { "param.allowlist.pattern" } else { "param.allowed.paths" });
-        // A misspelt limit would let connectors read everything.
-        let is_other = |it: &&String| it.starts_with(&own("")) && **it != own("class");
-        if let Some(other) = worker.keys().filter(is_other).find(|it| **it != limit) {
-            return Err(Finding::new(other, format_args!("this provider takes only {limit}")));
-        }
-        let given = worker.get(&limit).map(|value| value.trim());
-        if is_env {
-            let compile = |it| RegexBuilder::new(&format!("^(?:{it})$")).unicode(false).build();
-            let pattern = given.map(compile).transpose();
-            return (pattern.map(Self::Environment))
-                .map_err(|_| Finding::new(limit, "it is no regular expression"));
-        }
-        let paths = list(given.filter(|it| !it.is_empty()).unwrap_or("/")).map(PathBuf::from);
-        let folders = Folders::new(paths.collect(), "the provider's allowed.paths");
-        Ok(if class == "FileConfigProvider" {
-            Self::File(folders)
-        } else {
-            Self::Directory(folders)
-        })
-    }
-
-    fn value(&self, place: &str) -> Result<String, String> {
-        match (self, place.split_once(':').unwrap_or(("", place))) {
-            (Self::Environment(Some(allowed)), ("", key)) if !allowed.is_match(key.as_bytes()) => {
-                Err(format!("the provider's allowlist.pattern does not match the variable {key}"))
-            }
-            (Self::Implicit, ("", key)) if OWN_VARIABLES.iter().any(|it| key.starts_with(it)) => {
-                Err(format!(
-                    "the variable {key} may hold a secret of the platform: \
-                     give it another name, or set the worker's {PROVIDERS}"
-                ))
-            }
-            (Self::Environment(_) | Self::Implicit, ("", key)) => std::env::var(key)
-                .map_err(|_| format!("the worker has no text in the environment variable {key}")),
-            (Self::Environment(_) | Self::Implicit, _) => {
-                Err("expected ${PROVIDER:VARIABLE}".to_owned())
-            }
-            (_, ("", _)) => Err("expected ${PROVIDER:PATH:KEY}".to_owned()),
-            (Self::Directory(_), (_, key)) if key.contains('/') => {
-                Err(format!("the key {key} must be the name of a file, without a folder"))
-            }
-            (Self::Directory(folders), (path, key)) => read(folders, &Path::new(path).join(key)),
-            (Self::File(folders), (path, key)) => {
-                let entries = properties::parse(&read(folders, Path::new(path))?)
-                    .map_err(|bad| format!("{path}:{}: malformed \\uxxxx encoding", bad.line))?;
-                let entry = entries.into_iter().rfind(|entry| entry.key == key);
-                entry.map(|it| it.value).ok_or_else(|| format!("the file {path} has no key {key}"))
-            }
-        }
-    }
-}
-
-fn read(folders: &Folders, path: &Path) -> Result<String, String> {
-    let (shown, mut text) = (path.display(), String::new());
-    let file = folders.open_to_read(path).map_err(|error| error.to_string())?;
-    let file = file.ok_or_else(|| format!("the file {shown} does not exist"))?;
-    match file.take(FILE_BYTES_MAX + 1).read_to_string(&mut text) {
-        Ok(length) if length as u64 <= FILE_BYTES_MAX => Ok(text),
-        Ok(_) => Err(format!("the file {shown} has more than {FILE_BYTES_MAX} bytes")),
-        Err(error) => Err(format!("the file {shown} cannot be read: {error}")),
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -209,14 +129,14 @@ mod tests {
         let pairs = worker.split(' ').filter_map(|pair| pair.split_once('='));
         let worker = pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let config = Properties::from([("x".to_owned(), text.to_owned())]);
-        let resolved = Providers::from_properties(&worker).and_then(|it| it.resolve(&config));
+        let resolved = Providers::from_properties(&worker)
+            .and_then(|it| it.resolve(&config, &mut Secrets::default()));
         resolved.map(|config| config["x"].clone()).map_err(|finding| finding.to_string())
     }
 
     fn worker(class: &str, parameter: &str) -> String {
-        format!(
-            "{PROVIDERS}=p {PROVIDERS}.p.class={PACKAGE}{class} {PROVIDERS}.p.param.{parameter}"
-        )
+        let class = format!("{PROVIDER_PACKAGE}{class}");
+        format!("{PROVIDERS}=p {PROVIDERS}.p.class={class} {PROVIDERS}.p.param.{parameter}")
     }
 
     #[test]

@@ -5,7 +5,7 @@ use super::Finding;
 use super::packages::{Kind, Package};
 
 /// Each crate and the crates of ours that it may depend on. What a test needs is not asked about.
-const EDGES: [(&str, &[&str]); 67] = [
+const EDGES: [(&str, &[&str]); 68] = [
     ("headwater-types", &[]),
     ("headwater-history", &["types"]),
     (
@@ -27,8 +27,9 @@ const EDGES: [(&str, &[&str]); 67] = [
     ),
     ("headwater-protocol", &["types"]),
     ("headwater-security", &["types"]),
+    ("headwater-settings", &["types"]),
     ("headwater-log", &["protocol", "types"]),
-    ("headwater-metadata", &["protocol", "security", "types"]),
+    ("headwater-metadata", &["protocol", "security", "settings", "types"]),
     ("headwater-replication", &["protocol", "types"]),
     ("headwater-coordinator", &["protocol", "types"]),
     ("headwater-group", &["coordinator", "protocol", "types"]),
@@ -117,7 +118,7 @@ const EDGES: [(&str, &[&str]); 67] = [
             "types",
         ],
     ),
-    ("headwater-connector", &["formats", "types"]),
+    ("headwater-connector", &["formats", "settings", "types"]),
     ("headwater-transforms", &["connector"]),
     (
         "headwater-connect",
@@ -130,6 +131,7 @@ const EDGES: [(&str, &[&str]); 67] = [
             "membership",
             "producer",
             "registry-client",
+            "settings",
             "state-topic",
             "transforms",
             "types",
@@ -272,10 +274,11 @@ const EDGES: [(&str, &[&str]); 67] = [
 
 /// Crates whose time, chance and wakefulness come from outside: what they list in `Cargo.toml`
 /// cannot bring any of the three.
-const PURE: [&str; 13] = [
+const PURE: [&str; 14] = [
     "headwater-formats",
     "headwater-schemas",
     "headwater-security",
+    "headwater-settings",
     "headwater-types",
     "headwater-history",
     "headwater-protocol",

@@ -5,6 +5,7 @@ use crate::config::{WorkerConfig, joined};
 use crate::connector_config::Checked;
 use crate::providers::Providers;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
+pub(super) use headwater_settings::internal::below;
 use std::time::Duration;
 
 const FLUSH_INTERVAL: Setting =
@@ -72,14 +73,6 @@ pub(super) fn duration(settings: &Settings, setting: Setting) -> Duration {
     Duration::from_millis(settings.number(setting).unsigned_abs())
 }
 
-/// The settings that begin with `prefix`, without it.
-pub(super) fn below(properties: &Properties, prefix: &str) -> Properties {
-    let strip = |(name, value): (&String, &String)| {
-        Some((name.strip_prefix(prefix)?.to_owned(), value.clone()))
-    };
-    properties.iter().filter_map(strip).collect()
-}
-
 /// The worker, as its tasks see it.
 pub(crate) struct Environment {
     /// All settings of the worker, with the values of its providers.
@@ -120,7 +113,6 @@ impl Environment {
     }
 
     pub fn new(config: &WorkerConfig) -> Result<Self, Vec<Finding>> {
-        let providers = Providers::from_properties(&config.given).map_err(|it| vec![it])?;
         let properties = config.properties.clone();
         let settings = Settings::parse(WORKER_SETTINGS, &properties)?;
         let policy = settings.text(POLICY).rsplit('.').next().unwrap_or_default();
@@ -134,11 +126,11 @@ impl Environment {
                 return Err(vec![Finding::new(POLICY.name, rule)]);
             }
         };
-        let mut secrets = Secrets::default();
-        secrets.add(&providers, &[], &config.given);
+        let mut secrets = config.secrets.clone();
+        secrets.add_passwords(&[], &properties);
         Ok(Self {
             properties,
-            providers,
+            providers: config.providers.clone(),
             secrets,
             group_id: config.group_id.clone(),
             offsets_topic: (!config.is_standalone()).then(|| config.offset_topic.clone()),

@@ -35,6 +35,7 @@ pub(crate) use environment::{Environment, STOP_TIMEOUT, WORKER_SETTINGS};
 pub(crate) use guard::{Guard, Requirement};
 pub(crate) use pipeline::Pipeline;
 pub(crate) use secrets::Secrets;
+use secrets::{hide_error, hide_json};
 pub(crate) use verify::VerifyOptions;
 
 use crate::config::{Mode, WorkerConfig, joined};
@@ -261,7 +262,7 @@ impl Runtime {
             Plugin::Source(source) => source.tasks(&config.own, tasks_max),
             Plugin::Sink(sink) => sink.tasks(&config.own, tasks_max),
         }));
-        let count = count.map_err(|panic| config.secrets.hide_error(&panicked(&*panic)))?;
+        let count = count.map_err(|panic| hide_error(&config.secrets, &panicked(&*panic)))?;
         Ok(count.clamp(1, tasks_max))
     }
 
@@ -299,7 +300,7 @@ impl Runtime {
             clients.transactional(format!("connector-fencing-{connector}"), id).await.map(drop)
         };
         let fences = stream::iter(0..tasks).map(fence).buffer_unordered(FENCES_AT_ONCE);
-        fences.try_collect().await.map_err(|error| worker.secrets.hide_error(&error))
+        fences.try_collect().await.map_err(|error| hide_error(&worker.secrets, &error))
     }
 
     /// Pairs of a partition and its offset, in the JSON of Java's REST API.
@@ -315,7 +316,7 @@ impl Runtime {
                 offsets.into_iter().map(|(partition, offset)| (partition.json(), offset)).collect()
             }),
         };
-        Ok(rows.map_err(|error| config.secrets.hide_error(&error))?)
+        Ok(rows.map_err(|error| hide_error(&config.secrets, &error))?)
     }
 
     /// Changes the offsets of a stopped connector. `None` resets one partition, or all.
@@ -344,7 +345,7 @@ impl Runtime {
                 alter.await
             }
         };
-        Ok(altered.map_err(|error| config.secrets.hide_error(&error))?)
+        Ok(altered.map_err(|error| hide_error(&config.secrets, &error))?)
     }
 
     async fn alter_source(&self, name: &str, offsets: Option<Offsets>) -> Result<(), Error> {

@@ -1,94 +1,18 @@
-//! Keeps the secrets of a config out of statuses, findings and logs.
+//! Keeps the secrets of a config out of a connector's errors and details.
 
-use crate::providers::Providers;
-use headwater_connector::{Error, Json, Kind, Properties, Setting};
-use std::collections::BTreeSet;
+use headwater_connector::{Error, Json};
+pub(crate) use headwater_settings::internal::Secrets;
 
-const HIDDEN: &str = "[hidden]";
-
-/// A shorter secret is hidden only where it is a word of its own. Otherwise `db` would garble each message.
-const ANYWHERE_BYTES_MIN: usize = 8;
-
-/// Settings of clients and converters have no table here, so their names show that they are secret.
-const SECRET_ENDINGS: &[&str] =
-    &["password", "secret", "jaas.config", "user.info", ".token", "keystore.key", "key.pem"];
-
-/// The values of passwords and of providers.
-#[derive(Clone, Default)]
-pub(crate) struct Secrets(BTreeSet<String>);
-
-impl Secrets {
-    /// Adds the secrets of a config whose providers are not resolved yet.
-    pub fn add(&mut self, providers: &Providers, table: &[Setting], given: &Properties) {
-        let resolve = |text: &str| {
-            let one = Properties::from([(String::new(), text.to_owned())]);
-            providers.resolve(&one).ok()?.into_values().next()
-        };
-        for (name, value) in given {
-            let is_password = table.iter().any(|it| it.kind == Kind::Password && it.has_name(name));
-            if is_password || SECRET_ENDINGS.iter().any(|ending| name.ends_with(ending)) {
-                self.0.extend(resolve(value).map(|it| it.trim().to_owned()));
-            }
-            for piece in value.split_inclusive('}') {
-                let Some(variable) = piece.rfind("${").and_then(|at| piece.get(at..)) else {
-                    continue;
-                };
-                let resolved = resolve(variable).filter(|resolved| resolved != variable);
-                self.0.extend(resolved.map(|it| it.trim().to_owned()));
-            }
-        }
-        self.0.remove("");
-    }
-
-    pub fn hide(&self, text: &str) -> String {
-        let is_word = |next: Option<char>| next.is_some_and(char::is_alphanumeric);
-        let (mut shown, mut rest, mut last) = (String::new(), text, None);
-        while let Some(first) = rest.chars().next() {
-            let after = self.0.iter().filter_map(|secret| {
-                let after = rest.strip_prefix(secret.as_str())?;
-                let is_alone = !is_word(last) && !is_word(after.chars().next());
-                (is_alone || secret.len() >= ANYWHERE_BYTES_MIN).then_some(after)
-            });
-            match after.min_by_key(|after| after.len()) {
-                Some(after) => {
-                    shown.push_str(HIDDEN);
-                    (rest, last) = (after, None);
-                }
-                None => {
-                    shown.push(first);
-                    (rest, last) = (rest.get(first.len_utf8()..).unwrap_or_default(), Some(first));
-                }
-            }
-        }
-        shown
-    }
-
-    pub fn hide_error(&self, error: &Error) -> Error {
-        let text = self.hide(&error.to_string());
-        if error.is_transient() { Error::transient(text) } else { Error::fatal(text) }
-    }
-
-    pub fn hide_json(&self, json: &mut Json) {
-        match json {
-            Json::String(text) => *text = self.hide(text),
-            Json::Array(items) => items.iter_mut().for_each(|item| self.hide_json(item)),
-            Json::Object(fields) => fields.values_mut().for_each(|item| self.hide_json(item)),
-            Json::Null | Json::Bool(_) | Json::Number(_) => {}
-        }
-    }
+pub(super) fn hide_error(secrets: &Secrets, error: &Error) -> Error {
+    let text = secrets.hide(&error.to_string());
+    if error.is_transient() { Error::transient(text) } else { Error::fatal(text) }
 }
 
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_short_secret_is_hidden_as_a_word_and_a_long_one_anywhere() {
-        let secrets = Secrets(["db", "hunter2!", "hunter2!!"].map(str::to_owned).into());
-        assert_eq!(
-            secrets.hide("jdbc://db/ü?xhunter2!!y"),
-            "jdbc://[hidden]/ü?x[hidden]y",
-            "the longest secret wins"
-        );
+pub(super) fn hide_json(secrets: &Secrets, json: &mut Json) {
+    match json {
+        Json::String(text) => *text = secrets.hide(text),
+        Json::Array(items) => items.iter_mut().for_each(|item| hide_json(secrets, item)),
+        Json::Object(fields) => fields.values_mut().for_each(|item| hide_json(secrets, item)),
+        Json::Null | Json::Bool(_) | Json::Number(_) => {}
     }
 }

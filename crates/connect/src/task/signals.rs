@@ -6,7 +6,7 @@
 use super::clients::{Reader, admin_error, consumer_error};
 use super::guard::{Guard, Requirement};
 use super::supervisor::Task;
-use super::{Secrets, requirements};
+use super::{Secrets, hide_error, requirements};
 use headwater_client::ErrorCode;
 use headwater_client::admin::{ListGroupOffsets, OffsetSpec};
 use headwater_connector::{Error, Properties, SignalRecord, SignalTopic};
@@ -58,7 +58,7 @@ impl Signals {
             }
         };
         let Ok(outcome) = queue.receiver.try_recv() else { return Ok(None) };
-        let record = outcome.map_err(|error| secrets.hide_error(&error))?;
+        let record = outcome.map_err(|error| hide_error(secrets, &error))?;
         queue.position = Some(record.position.clone());
         Ok(Some(record))
     }

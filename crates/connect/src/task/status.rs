@@ -1,6 +1,6 @@
 //! The facts of a running task, for its status and for metrics.
 
-use super::Secrets;
+use super::{Secrets, hide_json};
 use headwater_connector::{Error, Json, Progress, json};
 use headwater_consumer::{ConsumerHandle, TopicPartition};
 use parking_lot::Mutex;
@@ -125,7 +125,7 @@ impl Status {
         let count = |counter: &AtomicU64| json!(counter.load(Ordering::Relaxed));
         let progress = self.progress.all().into_iter();
         let mut details: Json = progress.collect();
-        self.secrets.lock().hide_json(&mut details);
+        hide_json(&self.secrets.lock(), &mut details);
         let (error, time) = self.last_error.lock().clone().unzip();
         let warnings = Some(self.offset_warnings.lock().clone()).filter(|it| !it.is_empty());
         let own = [

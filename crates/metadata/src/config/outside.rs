@@ -1,7 +1,9 @@
 //! The files and environment variables that settings refer to. The program hands both in.
 
 use super::secrets::Hidden;
+use headwater_settings::internal::{Source, check_path, file_text};
 use std::io;
+use std::path::PathBuf;
 
 /// Reads the file at a path.
 pub(super) type ReadFile = fn(&str) -> io::Result<Vec<u8>>;
@@ -33,10 +35,18 @@ impl Outside {
     pub fn text(&self, path: &str) -> Result<String, String> {
         let no_reader =
             || io::Error::other("the program has not called ServerConfigBuilder::files");
-        let bytes = self.files.ok_or_else(no_reader).and_then(|read| read(path));
-        let bytes = bytes.map_err(|error| format!("the file {path} cannot be read: {error}"))?;
-        let text = String::from_utf8(bytes).ok().filter(|text| !text.contains('\0'));
-        let text = text.ok_or_else(|| format!("the file {path} is not UTF-8: save it as UTF-8"))?;
-        Ok(text.trim_start_matches('\u{feff}').trim_end_matches(['\r', '\n']).to_owned())
+        file_text(path, self.files.ok_or_else(no_reader).and_then(|read| read(path)))
+    }
+}
+
+impl Source for Outside {
+    fn env(&self, name: &str) -> Result<String, String> {
+        let value = self.variable(name).map(str::to_owned);
+        value.ok_or_else(|| format!("the environment variable {name} is not set"))
+    }
+
+    fn read(&self, path: &str, allowed: Option<&[PathBuf]>) -> Result<String, String> {
+        check_path(path, allowed)?;
+        self.text(path)
     }
 }

@@ -6,12 +6,13 @@
 use super::doubts::Doubt;
 use super::listeners::{SecurityProtocol, parse_protocol_map};
 use super::of_listener::{CLIENT_AUTH, row_of, strip_listener};
-use super::providers::{PROVIDERS, has_reference};
+use super::providers::has_reference;
 use super::rules::PER_LISTENER_ONLY;
 use super::server::{ServerConfig, ServerConfigError};
 use super::sources::{Place, Setting};
 use super::spec::ConfigType;
 use headwater_security::acl::Policy;
+use headwater_settings::internal::PROVIDERS;
 use std::collections::BTreeMap;
 
 const AUTHORIZER: &str = "authorizer.class.name";

@@ -81,7 +81,9 @@ impl Runtime {
         };
         let (shared, source, config) = (&*self.0, &**source, &config);
         let verification = Verification { shared, name, source, config, options, progress };
-        guarded(verification.run(pipeline)).await.map_err(|it| config.secrets.hide_error(&it))
+        guarded(verification.run(pipeline))
+            .await
+            .map_err(|it| super::hide_error(&config.secrets, &it))
     }
 }
 

@@ -4,6 +4,8 @@ use crate::setting::{Kind, Setting, star_in};
 use headwater_types::nearest;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
+use std::str::FromStr;
+use std::time::Duration;
 
 /// A config as people write it.
 pub type Properties = BTreeMap<String, String>;
@@ -15,7 +17,7 @@ pub type Properties = BTreeMap<String, String>;
 pub struct Finding {
     /// The setting's name.
     pub name: String,
-    /// One sentence, with the cure if there is one.
+    /// One sentence, with the fix if there is one.
     pub message: String,
 }
 
@@ -103,9 +105,21 @@ impl Settings {
         self.text(setting).parse().unwrap_or_default()
     }
 
+    /// The value in a type that takes all values of the setting.
+    #[doc(hidden)]
+    pub fn value<T: FromStr>(&self, setting: Setting) -> Option<T> {
+        self.get(setting)?.parse().ok()
+    }
+
+    /// The value of a setting in milliseconds.
+    #[doc(hidden)]
+    pub fn millis(&self, setting: Setting) -> Option<Duration> {
+        self.value(setting).map(Duration::from_millis)
+    }
+
     /// The texts between the commas.
     pub fn list(&self, setting: Setting) -> Vec<&str> {
-        self.text(setting).split(',').map(str::trim).filter(|item| !item.is_empty()).collect()
+        crate::table::list(self.text(setting)).collect()
     }
 
     /// The values of a setting with a `*`, each after the text for which the `*` stands.
@@ -114,7 +128,7 @@ impl Settings {
         values.map(|(star, value)| (star.as_str(), value.as_str()))
     }
 
-    /// The whole config as it was given, with `name` and `connector.class`. It may hold secrets.
+    /// The whole config as it was given, with the names outside the table. It may hold secrets.
     pub fn given(&self) -> &Properties {
         &self.given
     }

@@ -1,4 +1,6 @@
-//! One row of a connector's table of settings.
+//! One row of a table of settings.
+
+use std::fmt;
 
 /// The type of a setting, by Kafka's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,7 +22,7 @@ pub enum Kind {
 
 /// A setting. Declare each as a constant, list it in the table, and read it by that constant.
 ///
-/// A `*` in the name stands for any text, as in `column.truncate.to.*.chars`.
+/// A `*` in the name stands for any text, as in `column.truncate.to.*.chars`. `Display` shows the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[must_use]
@@ -41,9 +43,9 @@ pub struct Setting {
     pub range: (i64, i64),
     /// Earlier names, and the names of other vendors.
     pub aliases: &'static [&'static str],
-    /// The connector cannot honour it, so each value but the default is refused. The doc gives the reason.
+    /// It cannot be honoured, so each value but the default and the choices is rejected. The doc gives the reason.
     pub is_refused: bool,
-    /// The connector accepts it in silence, because it changes nothing here.
+    /// It is accepted in silence, because it changes nothing here.
     pub is_ignored: bool,
 }
 
@@ -83,7 +85,7 @@ impl Setting {
         Self::new(name, Kind::List, doc)
     }
 
-    /// A setting that the connector cannot honour. Each setting that filters or masks data is honoured or refused.
+    /// A setting that cannot be honoured. Each setting that filters or masks data is honoured or refused.
     pub const fn refused(name: &'static str, reason: &'static str) -> Self {
         Self { is_refused: true, ..Self::text(name, reason) }
     }
@@ -137,12 +139,11 @@ impl Setting {
                 .ok_or_else(|| format!("'{value}' is not one of {}", choices.join(", ")))
         };
         let (least, greatest) = self.range;
+        let mut harmless = self.default.iter().chain(self.choices);
+        if self.is_refused && !harmless.any(|it| it.eq_ignore_ascii_case(value)) {
+            return Err(format!("it cannot be honoured: {}", self.doc));
+        }
         match self.kind {
-            _ if self.is_refused
-                && !self.default.is_some_and(|it| it.eq_ignore_ascii_case(value)) =>
-            {
-                Err(format!("it cannot be honoured: {}", self.doc))
-            }
             Kind::Boolean => one_of(&["true", "false"]),
             Kind::Int | Kind::Long => match value.parse::<i64>() {
                 Ok(number) if (least..=greatest).contains(&number) => Ok(number.to_string()),
@@ -151,6 +152,12 @@ impl Setting {
             Kind::String if !self.choices.is_empty() => one_of(self.choices),
             Kind::String | Kind::List | Kind::Password => Ok(value.to_owned()),
         }
+    }
+}
+
+impl fmt::Display for Setting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.name)
     }
 }
 

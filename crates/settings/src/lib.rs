@@ -1,0 +1,41 @@
+//! Checks a config against a table of settings. The services and the connectors of Headwater share it.
+//!
+//! ```
+//! use headwater_settings::{Kind, Setting, Settings};
+//!
+//! const PORT: Setting = Setting::new("port", Kind::Int, "The server's port.").or("5432");
+//!
+//! assert_eq!(Settings::parse(&[PORT], &Default::default()).map(|it| it.number(PORT)), Ok(5432));
+//! assert!(Settings::unknown(&[PORT], ["prot"])[0].message.ends_with("did you mean port?"));
+//! ```
+//!
+//! # Internals
+//!
+//! The crate does no I/O. The broker has its own table, and uses only the config providers.
+
+#![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
+
+#[cfg(feature = "providers")]
+mod providers;
+#[cfg(feature = "providers")]
+mod secrets;
+mod setting;
+mod settings;
+mod table;
+
+pub use setting::{Kind, Setting};
+pub use settings::{Finding, Properties, Settings};
+
+/// For the crates of Headwater. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    #[cfg(feature = "providers")]
+    pub use crate::providers::{
+        PROVIDER_PACKAGE, PROVIDERS, Providers, Source, check_path, file_text, read_bounded,
+    };
+    #[cfg(feature = "providers")]
+    pub use crate::secrets::Secrets;
+    pub use crate::table::{
+        at_least, below, check, flag, joined, list, number, take, take_table, text,
+    };
+}
