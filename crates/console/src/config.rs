@@ -110,7 +110,6 @@ impl ConsoleConfig {
         if !has_login {
             config.kafka(None)?;
         }
-        config.registry.as_ref().map(Link::registry_client).transpose()?;
         Ok(config.with_service_topics(ServiceTopics::default()))
     }
 

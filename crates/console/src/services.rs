@@ -3,10 +3,7 @@
 use crate::config::{ConfigError, Login, plain, take};
 use crate::failure::{Failure, Outcome};
 use axum::http::StatusCode;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use headwater_client::Security;
-use headwater_client::http::{Call, Response, Streamed};
+use headwater_client::http::{Authorization, Call, Response, ServiceClient, Streamed};
 use headwater_http::Principal;
 use headwater_http::internal::{ON_BEHALF_OF, WHOAMI, on_behalf_of};
 use headwater_registry_client::RegistryClient;
@@ -51,17 +48,14 @@ impl Kind {
     }
 }
 
-/// One service. It has no `Debug`, because it holds a login.
+/// One service.
 #[derive(Clone)]
 pub(crate) struct Link {
     kind: Kind,
-    url: String,
-    /// `NAME:PASSWORD`. Without a login of its own, the console passes on that of its user.
-    login: Option<String>,
+    /// Without a login of its own, the console passes on that of its user.
+    client: ServiceClient,
     /// The user for whom the console sends its requests.
     user: Option<Principal>,
-    ssl: BTreeMap<String, String>,
-    tls: Option<Security>,
 }
 
 /// One user's way to a service.
@@ -118,46 +112,40 @@ impl Link {
         let url = given.remove(&format!("{prefix}url")).unwrap_or_default();
         let login = given.remove(&format!("{prefix}basic.auth.user.info"));
         let ssl = take(given, &format!("{prefix}ssl."));
-        let url = url.trim().trim_end_matches('/').to_owned();
-        if url.is_empty() {
+        if url.trim().is_empty() {
             return Ok(None);
         }
-        let is_https = url.starts_with("https://");
-        if url.contains(['@', ',']) || !(is_https || (url.starts_with("http://") && ssl.is_empty()))
-        {
-            let rule = format!(
-                "must be one http://HOST:PORT, or https://HOST:PORT as {prefix}ssl.* needs"
-            );
-            return Err(plain(format!("{prefix}url {rule}")));
+        // The server that confirms the user must be the one that gets the request.
+        if url.contains(['@', ',']) {
+            return Err(plain(format!("{prefix}url must be one URL without a login")));
         }
-        let tls = ssl.iter().map(|(name, value)| (format!("ssl.{name}"), value.as_str()));
-        let tls = tls.chain([("security.protocol".to_owned(), "SSL")]);
-        let tls = is_https.then(|| Security::from_properties(tls)).transpose();
-        let tls = tls.map_err(|error| plain(format!("{prefix}ssl.*: {error}")))?;
-        Ok(Some(Link { kind, url, login, user: None, ssl, tls }))
+        let login = login.filter(|login| !login.trim().is_empty());
+        if login.as_ref().is_some_and(|login| !login.contains(':')) {
+            return Err(plain(format!("{prefix}basic.auth.user.info must be USER:PASSWORD")));
+        }
+        // Each of these settings asks for TLS, so a misspelt one cannot pass.
+        let protocol = (!ssl.is_empty()).then(|| ("security.protocol".to_owned(), "SSL"));
+        let ssl =
+            ssl.iter().map(|(name, value)| (format!("ssl.{name}"), value.as_str())).chain(protocol);
+        let client = ServiceClient::from_settings(&url, ssl)
+            .map_err(|error| plain(format!("{prefix}*: {error}")))?;
+        let client = client.with_login(login.map(Authorization::basic));
+        Ok(Some(Link { kind, client, user: None }))
     }
 
     /// The same service for one user.
     pub fn for_user(&self, login: Option<Login<'_>>) -> Link {
-        let theirs = || login.map(|Login { user, password, .. }| format!("{user}:{password}"));
-        Link { login: self.login.clone().or_else(theirs), ..self.clone() }
+        let theirs = login.map(|Login { user, password, .. }| format!("{user}:{password}"));
+        let login = self.client.login.clone().or(theirs.map(Authorization::basic));
+        Link { client: self.client.clone().with_login(login), ..self.clone() }
     }
 
     pub fn registry_client(&self) -> Result<RegistryClient, ConfigError> {
-        let mut settings = vec![("schema.registry.url".to_owned(), self.url.clone())];
-        settings.extend(
-            self.ssl.iter().map(|it| (format!("schema.registry.ssl.{}", it.0), it.1.clone())),
-        );
-        if let Some(login) = self.login.clone() {
-            settings.push(("basic.auth.credentials.source".to_owned(), "USER_INFO".to_owned()));
-            settings.push(("basic.auth.user.info".to_owned(), login));
-        }
-        RegistryClient::from_properties(settings)
-            .map_err(|it| plain(format!("schema.registry.*: {it}")))
+        RegistryClient::over(self.client.clone()).map_err(plain)
     }
 
     pub fn url(&self) -> &str {
-        &self.url
+        self.client.url()
     }
 
     /// Calls the service. An empty answer reads as `null`. Names in `path` must come from [`segment`].
@@ -167,8 +155,7 @@ impl Link {
         path: &str,
         body: Option<&Value>,
     ) -> Outcome<T> {
-        let url = format!("{}{path}", self.url);
-        let answer = self.request(method, &url, body).send().await.map_err(|it| self.away(it))?;
+        let answer = self.send(method, path, body).await?;
         if answer.status >= 300 {
             return Err(self.refusal(answer.status, &answer.body));
         }
@@ -183,8 +170,7 @@ impl Link {
 
     /// Gets a path that only Headwater's services have. It fails only if the service or its proxy says that it is down.
     pub async fn probe(&self, path: &str) -> Outcome<Response> {
-        let url = format!("{}{path}", self.url);
-        let answer = self.request("GET", &url, None).send().await.map_err(|it| self.away(it))?;
+        let answer = self.send("GET", path, None).await?;
         match answer.status {
             502..=504 => Err(self.refusal(answer.status, &answer.body)),
             _ => Ok(answer),
@@ -193,9 +179,8 @@ impl Link {
 
     /// Posts a request whose answer comes in pieces. The caller bounds them.
     pub async fn open(&self, path: &str, body: &Value) -> Outcome<Streamed> {
-        let url = format!("{}{path}", self.url);
-        let mut answer =
-            self.request("POST", &url, Some(body)).open().await.map_err(|it| self.away(it))?;
+        let call = self.request("POST", path, Some(body));
+        let mut answer = self.client.open(call).await.map_err(|it| self.away(it))?;
         if answer.status < 300 {
             return Ok(answer);
         }
@@ -204,23 +189,24 @@ impl Link {
             .refusal(answer.status, &first.ok().and_then(Result::ok).flatten().unwrap_or_default()))
     }
 
-    fn request<'a>(&'a self, method: &'a str, url: &'a str, body: Option<&Value>) -> Call<'a> {
+    async fn send(&self, method: &str, path: &str, body: Option<&Value>) -> Outcome<Response> {
+        self.client.send(self.request(method, path, body)).await.map_err(|it| self.away(it))
+    }
+
+    fn request<'a>(&self, method: &'a str, path: &'a str, body: Option<&Value>) -> Call<'a> {
         let json = || "application/json".to_owned();
         let mut headers = vec![("accept", json()), ("content-type", json())];
-        headers.extend(
-            self.login.iter().map(|it| ("authorization", format!("Basic {}", STANDARD.encode(it)))),
-        );
         headers.extend(self.user.iter().map(|it| (ON_BEHALF_OF, on_behalf_of(it))));
         let body = body.map(Value::to_string).unwrap_or_default().into_bytes();
         let (timeout, bytes_max) = (ANSWER_TIME_MAX, ANSWER_BYTES_MAX);
-        Call { method, url, headers, body, tls: self.tls.as_ref(), timeout, bytes_max }
+        Call { method, headers, body, timeout, bytes_max, ..Call::get(path) }
     }
 
     pub fn away(&self, error: std::io::Error) -> Failure {
         Failure::unavailable(format!(
             "{} at {} does not answer: {error}",
             self.kind.title(),
-            self.url
+            self.url()
         ))
         .remedy(format!("Check that it runs, and the setting {}url.", self.kind.prefix()))
     }

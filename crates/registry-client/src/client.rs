@@ -1,26 +1,25 @@
-//! The client and its way to the registry: failover, retries, and the reading of errors.
+//! The client and its way to the registry: retries, and the reading of errors.
 //!
 //! `calls` has one method for each call of the API.
 
 use crate::cache::Cache;
 use crate::error::RegistryError;
 use crate::limits::{ANSWER_BYTES_MAX, MESSAGE_CHARS_MAX};
-use crate::settings::{self, Server, Settings};
+use crate::settings::{self, Settings};
 use headwater_client::ConfigError;
-use headwater_client::http::Call;
+use headwater_client::http::{Call, Response, ServiceClient};
 use headwater_client::internal::ExponentialBackoff;
 use headwater_formats::framing::SchemaId;
 use headwater_schemas::ParsedSchema;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::{fmt, io};
 
 const MEDIA_TYPE: &str = "application/vnd.schemaregistry.v1+json";
 
-/// A client for any registry with Confluent's API. Clones share their cache.
+/// A client for any registry with Confluent's API. Clones share their cache and their connections.
 ///
 /// Each call tries all URLs, and retries as `max.retries` says. All calls fail with a [`RegistryError`].
 #[derive(Clone)]
@@ -28,8 +27,6 @@ pub struct RegistryClient(pub(crate) Arc<Shared>);
 
 pub(crate) struct Shared {
     pub settings: Settings,
-    /// The index of the server that answered last.
-    current: AtomicUsize,
     pub schemas: Cache<SchemaId, ParsedSchema>,
 }
 
@@ -59,11 +56,18 @@ impl RegistryClient {
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigError> {
         let pairs = properties.into_iter();
-        let settings = Settings::new(
-            pairs.map(|(name, value)| (name.as_ref().into(), value.as_ref().into())),
-        )?;
-        let schemas = Cache::new(settings.cached_max);
-        Ok(Self(Arc::new(Shared { settings, current: AtomicUsize::new(0), schemas })))
+        Settings::new(pairs.map(|(name, value)| (name.as_ref().into(), value.as_ref().into())))
+            .map(Self::of)
+    }
+
+    /// A client with the default settings that shares the connections of `service`. Only the console uses it.
+    #[doc(hidden)]
+    pub fn over(service: ServiceClient) -> Result<Self, ConfigError> {
+        Settings::over(service).map(Self::of)
+    }
+
+    fn of(settings: Settings) -> Self {
+        Self(Arc::new(Shared { schemas: Cache::new(settings.cached_max), settings }))
     }
 
     /// Whether [`from_properties`](Self::from_properties) reads a setting of this name.
@@ -73,7 +77,7 @@ impl RegistryClient {
 
     /// The URLs, without users and passwords.
     pub fn urls(&self) -> Vec<&str> {
-        self.0.settings.servers.iter().map(|server| server.url.as_str()).collect()
+        self.0.settings.service.urls()
     }
 
     pub(crate) async fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RegistryError> {
@@ -87,24 +91,16 @@ impl RegistryClient {
         path: &str,
         body: Option<Value>,
     ) -> Result<T, RegistryError> {
-        let Shared { settings, current, .. } = &*self.0;
+        let settings = &self.0.settings;
         let body = body.map(|body| body.to_string()).unwrap_or_default();
         let mut retries = settings.retries;
         let mut backoff = ExponentialBackoff::new(settings.pause, settings.pause_max);
         loop {
-            let servers = settings.servers.iter().enumerate().cycle();
-            let mut failure = None;
-            for (index, server) in
-                servers.skip(current.load(Ordering::Relaxed)).take(settings.servers.len())
-            {
-                match self.attempt(server, method, path, &body).await {
-                    Err(error) if error.is_retriable() => failure = Some(error),
-                    outcome => {
-                        current.store(index, Ordering::Relaxed);
-                        return outcome;
-                    }
-                }
-            }
+            let call = self.request(method, path, &body);
+            let failure = match settings.service.fail_over(call, final_outcome::<T>).await {
+                Ok(outcome) => return outcome,
+                Err(mut failures) => failures.pop(),
+            };
             if let Some(error) = failure.filter(|_| retries == 0) {
                 return Err(error);
             }
@@ -113,40 +109,43 @@ impl RegistryClient {
         }
     }
 
-    async fn attempt<T: DeserializeOwned>(
-        &self,
-        server: &Server,
-        method: &str,
-        path: &str,
-        body: &str,
-    ) -> Result<T, RegistryError> {
+    fn request<'a>(&self, method: &'a str, path: &'a str, body: &str) -> Call<'a> {
         let settings = &self.0.settings;
         let mut headers = settings.headers.clone();
         headers.push(("accept", format!("{MEDIA_TYPE}, application/json")));
         headers.push(("content-type", MEDIA_TYPE.to_owned()));
         // Confluent's registry leaves newer members, such as the GUID, out without this header.
         headers.push(("confluent-accept-unknown-properties", "true".to_owned()));
-        headers.extend(server.authorization.clone().map(|login| ("authorization", login)));
-        let url = format!("{}{path}", server.url);
-        let call = Call {
+        Call {
             method,
             headers,
             body: body.into(),
-            tls: settings.tls.as_ref(),
             timeout: settings.timeout,
             bytes_max: ANSWER_BYTES_MAX,
-            ..Call::get(&url)
-        };
-        let url = server.url.clone();
-        match call.send().await {
-            Err(error) => Err(RegistryError::Unreachable { url, reason: error.to_string() }),
-            Ok(answer) if (200..300).contains(&answer.status) => {
-                let json: &[u8] = if answer.body.is_empty() { b"null" } else { &answer.body };
-                serde_json::from_slice(json)
-                    .map_err(|error| RegistryError::Answer { url, reason: cut(&error.to_string()) })
-            }
-            Ok(answer) => Err(refusal(&url, answer.status, &answer.body)),
+            is_repeatable: true,
+            ..Call::get(path)
         }
+    }
+}
+
+/// The outer error is a failure that another server or a later attempt may not have.
+fn final_outcome<T: DeserializeOwned>(
+    url: &str,
+    answer: io::Result<Response>,
+) -> Result<Result<T, RegistryError>, RegistryError> {
+    let url = url.to_owned();
+    let outcome = match answer {
+        Err(error) => Err(RegistryError::Unreachable { url, reason: error.to_string() }),
+        Ok(answer) if (200..300).contains(&answer.status) => {
+            let json: &[u8] = if answer.body.is_empty() { b"null" } else { &answer.body };
+            serde_json::from_slice(json)
+                .map_err(|error| RegistryError::Answer { url, reason: cut(&error.to_string()) })
+        }
+        Ok(answer) => Err(refusal(&url, answer.status, &answer.body)),
+    };
+    match outcome {
+        Err(error) if error.is_retriable() => Err(error),
+        outcome => Ok(outcome),
     }
 }
 

@@ -2,12 +2,10 @@
 
 use crate::error::RegistryError;
 use crate::limits;
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use headwater_client::ConfigError;
 use headwater_client::core::warn_without_effect;
+use headwater_client::http::{Authorization, ServiceClient};
 use headwater_client::typed::Part;
-use headwater_client::{ConfigError, Security};
-use percent_encoding::percent_decode_str;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::Duration;
@@ -83,17 +81,9 @@ pub enum WriterSchema {
     Id(i32),
 }
 
-/// One URL. It has no `Debug`, because it holds the login.
-pub(crate) struct Server {
-    /// Without user, password and final slash.
-    pub url: String,
-    pub authorization: Option<String>,
-}
-
 pub(crate) struct Settings {
-    pub servers: Vec<Server>,
+    pub service: ServiceClient,
     pub headers: Vec<(&'static str, String)>,
-    pub tls: Option<Security>,
     pub timeout: Duration,
     pub retries: u32,
     pub pause: Duration,
@@ -117,23 +107,26 @@ struct Given(BTreeMap<String, String>);
 impl Settings {
     pub fn new(properties: impl Iterator<Item = (String, String)>) -> Result<Self, ConfigError> {
         let given = Given::new(properties)?;
-        let mut tls: Vec<_> = given.0.iter().filter(|(name, _)| name.starts_with("ssl.")).collect();
-        let expects_tls = tls.iter().any(|(name, _)| {
-            ["location", "certificates", "chain", "key", "pem"]
-                .iter()
-                .any(|end| name.ends_with(end))
-        });
         let login = given.login()?;
-        let urls = given.get("url").unwrap_or_default().split(',').map(str::trim);
-        let servers =
-            urls.filter(|url| !url.is_empty()).map(|url| server(url, expects_tls, &login));
-        let servers = servers.collect::<Result<Vec<_>, _>>()?;
-        if servers.is_empty() {
-            return Err(ConfigError::value(URL, "", "the registry's URL"));
-        }
-        let protocol = ("security.protocol".to_owned(), "SSL".to_owned());
-        tls.push((&protocol.0, &protocol.1));
-        let uses_tls = servers.iter().any(|server| server.url.starts_with("https:"));
+        let urls =
+            given.get("url").ok_or_else(|| ConfigError::value(URL, "", "the registry's URL"))?;
+        let ssl = given.0.iter().filter(|(name, _)| name.starts_with("ssl."));
+        let service = ServiceClient::from_settings(urls, ssl).map_err(|error| match error {
+            ConfigError::Conflict { .. } => ConfigError::Conflict {
+                what: "the registry's URL must be like localhost:8081 or https://HOST:PORT/PATH, and \
+                       not begin with http:// if schema.registry.ssl.* names a store",
+            },
+            other => other,
+        })?;
+        Self::of(&given, service.with_login(login))
+    }
+
+    /// The defaults.
+    pub fn over(service: ServiceClient) -> Result<Self, ConfigError> {
+        Self::of(&Given::new(std::iter::empty())?, service)
+    }
+
+    fn of(given: &Given, service: ServiceClient) -> Result<Self, ConfigError> {
         let time = |name| {
             Ok::<_, ConfigError>(
                 given.number::<u32>(name)?.map(|ms| Duration::from_millis(ms.into())),
@@ -145,9 +138,8 @@ impl Settings {
             header("confluent-identity-pool-id", "bearer.auth.identity.pool.id"),
         ];
         Ok(Self {
-            servers,
+            service,
             headers: headers.into_iter().flatten().collect(),
-            tls: uses_tls.then(|| Security::from_properties(tls)).transpose()?,
             timeout: time("http.read.timeout.ms")?
                 .filter(|time| !time.is_zero())
                 .unwrap_or(limits::REQUEST_TIMEOUT)
@@ -214,8 +206,7 @@ impl Given {
         self.get(name).map(parse).transpose()
     }
 
-    /// The value of the header `Authorization`.
-    fn login(&self) -> Result<Option<String>, ConfigError> {
+    fn login(&self) -> Result<Option<Authorization>, ConfigError> {
         let conflict = |what| Err(ConfigError::Conflict { what });
         let source = |name| self.get(name).map(str::to_ascii_uppercase);
         let (user, token) = (self.get("basic.auth.user.info"), self.get("bearer.auth.token"));
@@ -240,11 +231,11 @@ impl Given {
             (Some(user), _) if !user.contains(':') => {
                 conflict("basic.auth.user.info must be USER:PASSWORD")
             }
-            (Some(user), _) => Ok(Some(basic(user.as_bytes()))),
+            (Some(user), _) => Ok(Some(Authorization::basic(user))),
             (_, Some(token)) if !token.bytes().all(|byte| byte.is_ascii_graphic()) => {
                 conflict("bearer.auth.token must be the token alone, without `Bearer` or spaces")
             }
-            (_, token) => Ok(token.map(|token| format!("Bearer {token}"))),
+            (_, token) => Ok(token.map(Authorization::bearer)),
         }
     }
 
@@ -275,41 +266,6 @@ impl Given {
     }
 }
 
-fn basic(user_and_password: &[u8]) -> String {
-    format!("Basic {}", BASE64_STANDARD.encode(user_and_password))
-}
-
-fn server(url: &str, expects_tls: bool, login: &Option<String>) -> Result<Server, ConfigError> {
-    let (scheme, rest) =
-        url.split_once("://").unwrap_or((if expects_tls { "https" } else { "http" }, url));
-    let scheme = scheme.to_ascii_lowercase();
-    // The last `@` counts, because people do not encode their passwords.
-    let (user, rest) =
-        rest.rsplit_once('@').map_or((None, rest), |(user, rest)| (Some(user), rest));
-    let authority = rest.split('/').next().unwrap_or_default();
-    let port = authority.rsplit(']').next().and_then(|end| end.split_once(':'));
-    let is_valid = matches!(scheme.as_str(), "http" | "https")
-        && !authority.is_empty()
-        && !authority.starts_with(':')
-        && port.is_none_or(|(_, port)| port.parse::<u16>().is_ok())
-        && rest.bytes().all(|byte| byte.is_ascii_graphic() && !b"?#\"<>\\".contains(&byte));
-    if !is_valid {
-        // The value is not shown, because a malformed one may hold a password anywhere.
-        let what = "the registry's URL must be like localhost:8081 or https://HOST:PORT/PATH";
-        return Err(ConfigError::Conflict { what });
-    }
-    if expects_tls && scheme == "http" {
-        let what =
-            "schema.registry.ssl.* names a store, but the registry's URL begins with http://";
-        return Err(ConfigError::Conflict { what });
-    }
-    let of_url = user.map(|user| basic(&percent_decode_str(user).collect::<Vec<_>>()));
-    Ok(Server {
-        url: format!("{scheme}://{}", rest.trim_end_matches('/')),
-        authorization: login.clone().or(of_url),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -317,17 +273,6 @@ mod tests {
     fn read(text: &str) -> Result<Settings, ConfigError> {
         let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));
         Settings::new(pairs.map(|(name, value)| (name.to_owned(), value.to_owned())))
-    }
-
-    #[test]
-    fn urls_lose_their_logins_and_keep_their_paths() {
-        let settings =
-            read("schema.registry.url=a:1,HTTP://u:p%40@[::1]:2/apis/ccompat/v7/ acks=1").unwrap();
-        let servers =
-            settings.servers.iter().map(|one| (one.url.as_str(), one.authorization.clone()));
-        let expected =
-            [("http://a:1", None), ("http://[::1]:2/apis/ccompat/v7", Some(basic(b"u:p@")))];
-        assert_eq!(servers.collect::<Vec<_>>(), expected);
     }
 
     #[test]

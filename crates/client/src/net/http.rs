@@ -1,27 +1,35 @@
-//! One HTTP/1.1 call with a limit on its time and on the size of its answer.
+//! HTTP/1.1 calls with a limit on their time and on the size of their answer.
 //!
-//! It follows no redirect and uses no proxy, so credentials reach only the host that the URL names.
+//! A [`Call`] alone has a connection of its own. A [`ServiceClient`] adds a service's URLs, login and idle connections.
+//! No call follows a redirect or uses a proxy, so credentials reach only the host that the URL names.
+
+mod pool;
+mod service;
+#[cfg(test)]
+mod tests;
+
+pub use service::{Authorization, ServiceClient, ServiceUrl};
 
 use super::security::Security;
-use super::transport::{Streams, TcpTransport, Transport, late};
+use super::transport::late;
 use crate::core::Address;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full, Limited};
+use hyper::Uri;
 use hyper::body::Incoming;
-use hyper::client::conn::http1::SendRequest;
-use hyper::{Request, Uri};
-use hyper_util::rt::TokioIo;
-use std::convert::Infallible;
-use std::io;
-use std::pin::Pin;
+use std::error::Error;
 use std::time::Duration;
+use std::{io, iter, mem};
+
+type Request = hyper::Request<Full<Bytes>>;
+type Answer = hyper::Response<Incoming>;
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 
 /// A request. It has no `Debug`, because its headers may hold a secret.
 pub struct Call<'a> {
-    /// `GET` or `POST`.
+    /// Such as `GET`.
     pub method: &'a str,
     /// It begins with `http://` or `https://`.
     pub url: &'a str,
@@ -35,6 +43,8 @@ pub struct Call<'a> {
     pub timeout: Duration,
     /// The longest body of an answer.
     pub bytes_max: usize,
+    /// A [`ServiceClient`] may send the request again, even if a server has carried it out.
+    pub is_repeatable: bool,
 }
 
 /// A whole answer.
@@ -56,6 +66,7 @@ impl<'a> Call<'a> {
             tls: None,
             timeout: TIMEOUT,
             bytes_max: ANSWER_BYTES_MAX,
+            is_repeatable: false,
         }
     }
 
@@ -68,96 +79,67 @@ impl<'a> Call<'a> {
     ///
     /// # Errors
     /// The URL is malformed, or no whole answer came within the limits. No status code is an error.
-    pub async fn send(self) -> io::Result<Response> {
-        self.send_on(&mut None).await
-    }
-
-    /// Sends the request on the connection in `kept`, which must lead to the URL's server, or else on a new one.
-    /// After a whole answer, `kept` has the connection for the next call.
-    ///
-    /// # Errors
-    /// As for [`send`](Self::send). The server may also have closed the kept connection.
-    pub async fn send_on(self, kept: &mut Option<KeptConnection>) -> io::Result<Response> {
-        let (timeout, bytes_max) = (self.timeout, self.bytes_max);
-        let whole = async {
-            let Streamed { status, body, mut connection } = self.exchange(kept.take()).await?;
-            let body = carry(&mut connection.carrier, Limited::new(body, bytes_max).collect());
-            let body = body.await.map_err(io::Error::other)?.to_bytes();
-            *kept = Some(connection);
-            Ok(Response { status, body })
-        };
-        tokio::time::timeout(timeout, whole).await.map_err(|_| late("no answer", timeout))?
+    pub async fn send(mut self) -> io::Result<Response> {
+        let body = mem::take(&mut self.body).into();
+        self.whole(pool::send_once(self.tls, self.request(self.url, None, body)?)).await
     }
 
     /// Sends the request, and waits only for the head of the answer. The caller bounds the body.
     ///
     /// # Errors
     /// The URL is malformed, or no head came in time.
-    pub async fn open(self) -> io::Result<Streamed> {
-        let timeout = self.timeout;
-        tokio::time::timeout(timeout, self.exchange(None))
-            .await
-            .map_err(|_| late("no answer", timeout))?
+    pub async fn open(mut self) -> io::Result<Streamed> {
+        let body = mem::take(&mut self.body).into();
+        self.streamed(pool::send_once(self.tls, self.request(self.url, None, body)?)).await
     }
 
-    async fn exchange(self, mut kept: Option<KeptConnection>) -> io::Result<Streamed> {
-        let Target { address, is_tls, host, path } = Target::parse(self.url)?;
-        let mut request = Request::builder()
+    fn request(
+        &self,
+        url: &str,
+        login: Option<&Authorization>,
+        body: Bytes,
+    ) -> io::Result<Request> {
+        let mut request = hyper::Request::builder()
             .method(self.method)
-            .uri(path)
-            .header("host", host)
+            .uri(Target::parse(url)?.uri)
             .header("user-agent", "headwater");
-        for (name, value) in self.headers {
+        let login = login.map(|login| ("authorization", &login.0));
+        for (name, value) in self.headers.iter().map(|(name, value)| (*name, value)).chain(login) {
             request = request.header(name, value);
         }
-        let request = request.body(Full::new(Bytes::from(self.body))).map_err(io::Error::other)?;
-        if let Some(KeptConnection { sender, carrier }) = &mut kept
-            && carry(carrier, sender.ready()).await.is_err()
-        {
-            kept = None;
-        }
-        let mut connection = match kept {
-            Some(connection) => connection,
-            None => {
-                let mut streams = TcpTransport.connect(&address, self.timeout).await?;
-                if is_tls {
-                    streams = Security::https(self.tls)?.handshake(streams, &address).await?;
-                }
-                KeptConnection::new(streams).await?
-            }
+        request.body(Full::new(body)).map_err(io::Error::other)
+    }
+
+    async fn whole(&self, sent: impl Future<Output = io::Result<Answer>>) -> io::Result<Response> {
+        let whole = async {
+            let (head, body) = sent.await?.into_parts();
+            let body = Limited::new(body, self.bytes_max).collect().await;
+            let body = body.map_err(|error| with_causes(&*error))?.to_bytes();
+            Ok(Response { status: head.status.as_u16(), body })
         };
-        let answer = carry(&mut connection.carrier, connection.sender.send_request(request)).await;
-        let (head, body) = answer.map_err(with_cause)?.into_parts();
-        Ok(Streamed { status: head.status.as_u16(), body, connection })
+        self.in_time(whole).await
+    }
+
+    async fn streamed(
+        &self,
+        sent: impl Future<Output = io::Result<Answer>>,
+    ) -> io::Result<Streamed> {
+        let (head, body) = self.in_time(sent).await?.into_parts();
+        Ok(Streamed { status: head.status.as_u16(), body })
+    }
+
+    async fn in_time<T>(&self, work: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        tokio::time::timeout(self.timeout, work)
+            .await
+            .map_err(|_| late("no answer", self.timeout))?
     }
 }
 
-/// A connection between two calls. Dropping it closes it.
-pub struct KeptConnection {
-    sender: SendRequest<Full<Bytes>>,
-    carrier: Carrier,
-}
-
-impl KeptConnection {
-    async fn new(Streams { reader, writer }: Streams) -> io::Result<Self> {
-        let stream = TokioIo::new(tokio::io::join(reader, writer));
-        let (sender, connection) =
-            hyper::client::conn::http1::handshake(stream).await.map_err(with_cause)?;
-        // The connection gives its errors to the request. One behind a whole answer does not count.
-        let carrier: Carrier = Box::pin(async {
-            drop(connection.await);
-            std::future::pending().await
-        });
-        Ok(Self { sender, carrier })
-    }
-}
-
-/// An answer whose body still arrives. Dropping it closes the connection.
+/// An answer whose body still arrives. When it is dropped, a task of its runtime closes the connection.
 pub struct Streamed {
     /// The status code.
     pub status: u16,
     body: Incoming,
-    connection: KeptConnection,
 }
 
 impl Streamed {
@@ -166,37 +148,22 @@ impl Streamed {
     /// # Errors
     /// The connection broke before the end.
     pub async fn next(&mut self) -> io::Result<Option<Bytes>> {
-        let frame = carry(&mut self.connection.carrier, self.body.frame()).await;
-        let frame = frame.transpose().map_err(with_cause)?;
+        let frame = self.body.frame().await.transpose().map_err(|error| with_causes(&error))?;
         Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 }
 
-/// Reads and writes a connection while it is polled.
-type Carrier = Pin<Box<dyn Future<Output = Infallible> + Send>>;
-
-async fn carry<T>(connection: &mut Carrier, work: impl Future<Output = T>) -> T {
-    tokio::select! {
-        biased;
-        done = work => done,
-        never = connection => match never {},
-    }
-}
-
-/// The text of hyper's error leaves its cause out.
-fn with_cause(error: hyper::Error) -> io::Error {
-    match std::error::Error::source(&error) {
-        Some(cause) => io::Error::other(format!("{error}: {cause}")),
-        None => io::Error::other(error),
-    }
+/// The text of hyper's errors leaves their causes out.
+fn with_causes(error: &(dyn Error + 'static)) -> io::Error {
+    let causes = iter::successors(Some(error), |&error| error.source());
+    io::Error::other(causes.map(ToString::to_string).collect::<Vec<_>>().join(": "))
 }
 
 /// The parts of a URL.
 pub(super) struct Target {
     pub address: Address,
     pub is_tls: bool,
-    host: String,
-    path: String,
+    uri: Uri,
 }
 
 impl Target {
@@ -208,41 +175,15 @@ impl Target {
                 "https" => (true, 443),
                 _ => return None,
             };
-            let (host, name) = (uri.authority()?.as_str(), uri.host()?);
+            let (host, name) = (uri.authority()?.as_str(), uri.host().filter(|it| !it.is_empty())?);
             let port = match host.strip_prefix(name)? {
                 "" => usual_port,
                 port => port.strip_prefix(':')?.parse().ok()?,
             };
             let address = Address { host: name.trim_matches(['[', ']']).to_owned(), port };
-            Some(Self {
-                address,
-                is_tls,
-                host: host.to_owned(),
-                path: uri.path_and_query()?.to_string(),
-            })
+            Some(Self { address, is_tls, uri })
         };
         let expected = "a URL like https://HOST:PORT/PATH is expected, without user and password";
         parts().ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, expected))
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_url_names_one_address() {
-        let parts = |url| Target::parse(url).ok().map(|to| format!("{} {}", to.address, to.path));
-        assert_eq!(parts("https://localhost").unwrap(), "localhost:443 /");
-        assert_eq!(parts("http://[::1]:81/a?b=c").unwrap(), "[::1]:81 /a?b=c");
-        for url in [
-            "",
-            "localhost:80",
-            "ftp://localhost",
-            "http://localhost:99999",
-            "http://a:b@localhost",
-        ] {
-            assert_eq!(parts(url), None, "{url}");
-        }
     }
 }

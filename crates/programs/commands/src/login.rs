@@ -7,11 +7,10 @@ use crate::client_settings::{ClientSettings, Pairs};
 use crate::connect::block_on;
 use crate::exit::Failure;
 use crate::options::Global;
-use base64::prelude::{BASE64_STANDARD, Engine};
 use headwater_client::Security;
+use headwater_client::http::{Authorization, ServiceClient, ServiceUrl};
 use headwater_security::jaas;
 use headwater_security::sasl::Mechanism;
-use percent_encoding::percent_decode_str;
 use std::net::IpAddr;
 
 /// A service whose address a profile can hold.
@@ -69,61 +68,40 @@ impl Saved {
     }
 }
 
-/// The address of a server, split from its login. It has no `Debug`, because it may hold a password.
-pub struct Login {
-    /// Without the login.
-    pub url: String,
-    /// The value of the header `Authorization`.
-    pub authorization: Option<String>,
+/// A client for a service. It chooses the address in the same order as the brokers' address.
+///
+/// # Errors
+/// The address is malformed, or no OAuth token can be had.
+pub fn client(
+    service: Service,
+    option: Option<String>,
+    global: &Global,
+) -> Result<ServiceClient, Failure> {
+    Ok(ServiceClient::new(find(service, option, global)?, global.client.security.clone()))
 }
 
-impl Login {
-    /// Chooses the address in the same order as the brokers' address.
-    ///
-    /// # Errors
-    /// The address is malformed, or no OAuth token can be had.
-    pub fn find(
-        service: Service,
-        option: Option<String>,
-        global: &Global,
-    ) -> Result<Self, Failure> {
-        let saved = global.services.urls.get(service.name).map(str::to_owned);
-        let of_named = saved.clone().filter(|_| global.services.is_profile_named);
-        let named = option.or(of_named).or_else(|| service.of_environment()).or(saved);
-        let mut login =
-            Self::parse(named.as_deref().unwrap_or(service.default_url)).map_err(Failure::usage)?;
-        let brokers = &global.bootstrap_server;
-        if login.authorization.is_none()
-            && login.is_private()
-            && named.is_some_and(|url| global.services.shares_login_with(service, &url, brokers))
-        {
-            login.authorization = KafkaLogin::of(&global.client)?.map(|login| match login {
-                KafkaLogin::Password(pair) => basic(pair.as_bytes()),
-                KafkaLogin::Token(token) => format!("Bearer {token}"),
-            });
-        }
-        Ok(login)
+fn find(service: Service, option: Option<String>, global: &Global) -> Result<ServiceUrl, Failure> {
+    let saved = global.services.urls.get(service.name).map(str::to_owned);
+    let of_named = saved.clone().filter(|_| global.services.is_profile_named);
+    let named = option.or(of_named).or_else(|| service.of_environment()).or(saved);
+    let mut server = ServiceUrl::parse(named.as_deref().unwrap_or(service.default_url))
+        .map_err(Failure::usage)?;
+    let brokers = &global.bootstrap_server;
+    if server.login.is_none()
+        && is_private(&server)
+        && named.is_some_and(|url| global.services.shares_login_with(service, &url, brokers))
+    {
+        server.login = KafkaLogin::of(&global.client)?.map(|login| match login {
+            KafkaLogin::Password(pair) => Authorization::basic(pair),
+            KafkaLogin::Token(token) => Authorization::bearer(&token),
+        });
     }
+    Ok(server)
+}
 
-    /// # Errors
-    /// It is no address. The error does not repeat it.
-    pub fn parse(address: &str) -> Result<Self, &'static str> {
-        let address = address.trim();
-        let (scheme, rest) = address.split_once("://").unwrap_or(("http", address));
-        let (login, host) = rest.rsplit_once('@').map_or((None, rest), |it| (Some(it.0), it.1));
-        if !["http", "https"].contains(&scheme) || host.is_empty() {
-            return Err("the server's address must be HOST:PORT, or a URL with http or https");
-        }
-        Ok(Self {
-            url: format!("{scheme}://{}", host.trim_end_matches('/')),
-            authorization: login.map(|login| basic(&Vec::from_iter(percent_decode_str(login)))),
-        })
-    }
-
-    /// Whether the requests are encrypted or stay on this machine.
-    pub fn is_private(&self) -> bool {
-        !self.url.starts_with("http://") || is_local(host(&self.url))
-    }
+/// Whether the requests are encrypted or stay on this machine.
+pub fn is_private(server: &ServiceUrl) -> bool {
+    server.is_https() || is_local(host(&server.url))
 }
 
 /// Whether all these servers are on this machine, or on a host of `brokers`.
@@ -147,10 +125,6 @@ fn host(address: &str) -> &str {
 
 fn is_local(host: &str) -> bool {
     host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-}
-
-fn basic(user_and_password: &[u8]) -> String {
-    format!("Basic {}", BASE64_STANDARD.encode(user_and_password))
 }
 
 /// A SASL login in the form that HTTP needs.
@@ -222,13 +196,14 @@ mod tests {
         Global { bootstrap_server, client, ..Global::default() }
     }
 
-    fn sent(global: &Global, url: Option<&str>) -> Option<String> {
-        Login::find(SERVICE, url.map(str::to_owned), global).unwrap().authorization
+    fn sent(global: &Global, url: Option<&str>) -> Option<Authorization> {
+        find(SERVICE, url.map(str::to_owned), global).unwrap().login
     }
 
     #[test]
     fn the_kafka_password_goes_only_to_a_named_and_private_address() {
-        let (global, ann) = (global(&format!("{SCRAM}{JAAS};")), Some(basic(b"ann:p@ss")));
+        let (global, ann) =
+            (global(&format!("{SCRAM}{JAAS};")), Some(Authorization::basic("ann:p@ss")));
         for url in ["https://a.example", "localhost:1", "http://127.0.0.2:1/x", "[::1]:1"] {
             assert_eq!(sent(&global, Some(url)), ann, "{url}");
         }
@@ -239,17 +214,20 @@ mod tests {
         }
         assert_eq!(sent(&global, None), None);
         assert_eq!(sent(&global, Some("https://b.example")), None, "it is no broker's host");
-        assert_eq!(sent(&global, Some("https://bob:x@a.example")), Some(basic(b"bob:x")));
+        assert_eq!(
+            sent(&global, Some("https://bob:x@a.example")),
+            Some(Authorization::basic("bob:x"))
+        );
     }
 
     #[test]
     fn a_profile_with_an_address_logs_in_elsewhere_only_if_it_is_named() {
         let mut global = global(&format!("{SCRAM}sasl.username=ann\nsasl.password=p"));
         global.services.urls.0.push(("connect".into(), "https://a.example".into()));
-        assert_eq!(sent(&global, None), Some(basic(b"ann:p")));
+        assert_eq!(sent(&global, None), Some(Authorization::basic("ann:p")));
         assert_eq!(sent(&global, Some("https://b.example")), None);
         global.services.is_profile_named = true;
-        assert_eq!(sent(&global, Some("https://b.example")), Some(basic(b"ann:p")));
+        assert_eq!(sent(&global, Some("https://b.example")), Some(Authorization::basic("ann:p")));
     }
 
     #[tokio::test]
@@ -261,7 +239,7 @@ mod tests {
              sasl.oauthbearer.token.endpoint.url=file:{}",
             file.path().display()
         ));
-        assert_eq!(sent(&oauth, Some("localhost:1")).unwrap(), "Bearer a.b.c");
+        assert_eq!(sent(&oauth, Some("localhost:1")).unwrap().0, "Bearer a.b.c");
         let delegated = global(&format!("{SCRAM}{JAAS} tokenauth=\"true\";"));
         assert_eq!(sent(&delegated, Some("localhost:1")), None);
     }

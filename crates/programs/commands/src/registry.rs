@@ -2,9 +2,10 @@
 
 use crate::client_settings::Pairs;
 use crate::exit::{Failure, Failures};
-use crate::login::{KafkaLogin, Login, REGISTRY};
+use crate::login::{KafkaLogin, REGISTRY, is_private};
 use crate::options::Global;
 use clap::Args;
+use headwater_client::http::ServiceUrl;
 use headwater_registry_client::{RegistryClient, RegistryError};
 
 /// The setting that names the registry.
@@ -103,15 +104,15 @@ pub fn client(global: &Global) -> Result<RegistryClient, Failure> {
 fn inherited(global: &Global) -> Result<Vec<(String, String)>, Failure> {
     let has = |part| global.registry.0.iter().any(|(name, _)| name.contains(part));
     let Some(urls) = global.registry.get(URL) else { return Ok(Vec::new()) };
-    let Ok(servers) = urls.split(',').map(Login::parse).collect::<Result<Vec<_>, _>>() else {
+    let Ok(servers) = urls.split(',').map(ServiceUrl::parse).collect::<Result<Vec<_>, _>>() else {
         return Ok(Vec::new());
     };
-    let has_login = has("auth.") || servers.iter().any(|one| one.authorization.is_some());
+    let has_login = has("auth.") || servers.iter().any(|one| one.login.is_some());
     if has_login || !global.services.shares_login_with(REGISTRY, urls, &global.bootstrap_server) {
         return Ok(Vec::new());
     }
     let mut settings = Vec::new();
-    let is_https = servers.iter().all(|one| one.url.starts_with("https:"));
+    let is_https = servers.iter().all(ServiceUrl::is_https);
     // A registry on another host may have a public certificate, and the brokers a private one.
     let is_beside = crate::login::is_beside_brokers(urls, &global.bootstrap_server);
     if is_https && is_beside && !has("ssl.") && global.client.security.protocol().ends_with("SSL") {
@@ -119,7 +120,7 @@ fn inherited(global: &Global) -> Result<Vec<(String, String)>, Failure> {
         settings
             .extend(tls.map(|(name, value)| (format!("schema.registry.{name}"), value.clone())));
     }
-    if servers.iter().all(Login::is_private) {
+    if servers.iter().all(is_private) {
         settings.extend(KafkaLogin::of(&global.client)?.map(|login| match login {
             KafkaLogin::Password(pair) => ("basic.auth.user.info".to_owned(), pair),
             KafkaLogin::Token(token) => ("bearer.auth.token".to_owned(), token),

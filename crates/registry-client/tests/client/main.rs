@@ -14,6 +14,7 @@ mod typed;
 use headwater_registry_client::{Definition, RegistryClient, SchemaType};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 
 /// One attempt outlasts the stalls of a busy machine.
@@ -49,13 +50,17 @@ impl Gate {
             (Arc::clone(&gate.left), registry.trim_start_matches("http://").to_owned());
         tokio::spawn(async move {
             loop {
-                let (mut client, _) = listener.accept().await.unwrap();
+                let mut client = BufReader::new(listener.accept().await.unwrap().0);
                 if left
                     .fetch_update(Ordering::SeqCst, Ordering::SeqCst, |left| left.checked_sub(1))
                     .is_ok()
                 {
                     let mut server = TcpStream::connect(&address).await.unwrap();
                     tokio::spawn(async move {
+                        // The registry then closes the connection, so each request needs a new one.
+                        let mut line = String::new();
+                        client.read_line(&mut line).await?;
+                        server.write_all(format!("{line}connection: close\r\n").as_bytes()).await?;
                         tokio::io::copy_bidirectional(&mut client, &mut server).await
                     });
                 }

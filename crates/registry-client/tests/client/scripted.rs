@@ -24,8 +24,10 @@ async fn serve(
             while stream.read_line(&mut head).await.unwrap() > 2 {}
             seen.lock().push(head);
             let (status, body) = answer(number);
-            let text =
-                format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            let text = format!(
+                "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+                body.len()
+            );
             stream.write_all(text.as_bytes()).await.unwrap();
         }
     });

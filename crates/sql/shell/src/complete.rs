@@ -5,10 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use headwater_client::OwnRuntime;
 use headwater_sql_syntax::{Identifier, keywords};
 use reedline::{Span, Suggestion};
 use serde_json::{Value, json};
-use tokio::runtime::Runtime;
 
 use crate::entities::{items, text};
 use crate::{Server, ShellError, shell};
@@ -21,7 +21,7 @@ const QUESTIONS: &str = "DESCRIBE STREAMS; DESCRIBE TABLES; LIST FUNCTIONS; LIST
 /// Asks the server at the first Tab of each input.
 pub(crate) struct Completer {
     server: Server,
-    runtime: Runtime,
+    runtime: OwnRuntime,
     is_stale: Arc<AtomicBool>,
     names: Names,
 }
@@ -38,9 +38,7 @@ impl reedline::Completer for Completer {
         if self.is_stale.swap(false, Ordering::Relaxed) {
             let request = json!({"ksql": QUESTIONS});
             // Without an answer, the old names are better than none.
-            if let Ok(answers) =
-                self.runtime.block_on(self.server.execute(&request, Duration::ZERO))
-            {
+            if let Ok(answers) = self.runtime.wait(self.server.execute(&request, Duration::ZERO)) {
                 self.names = Names::of(&answers);
             }
         }

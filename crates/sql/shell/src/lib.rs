@@ -6,17 +6,16 @@
 //! `printable` or is escaped as JSON, because a terminal obeys control characters.
 //!
 //! ```no_run
+//! use headwater_client::http::{ServiceClient, ServiceUrl};
 //! use headwater_sql_shell::{Output, Server, Shell};
 //!
 //! let server = Server {
-//!     url: "http://127.0.0.1:8088".to_owned(),
-//!     authorization: None,
-//!     tls: Default::default(),
+//!     client: ServiceClient::new(ServiceUrl::parse("127.0.0.1:8088")?, Default::default()),
 //!     timeout: std::time::Duration::from_secs(30),
 //! };
 //! let mut shell = Shell::new(server, Output::Table, |path| std::fs::read_to_string(path))?;
 //! shell.run("LIST STREAMS;", &mut std::io::stdout())?;
-//! # Ok::<(), headwater_sql_shell::ShellError>(())
+//! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 
 mod complete;

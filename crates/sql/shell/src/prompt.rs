@@ -41,7 +41,7 @@ impl Shell {
     pub fn prompt(&mut self, history: Option<&Path>) -> Result<(), ShellError> {
         // This checks the address and the login before the user types anything.
         self.wait(self.server.execute(&json!({"ksql": "LIST TYPES;"}), Duration::ZERO))?;
-        say(&format!("Connected to {}. Type `help` for help.", self.server.url))?;
+        say(&format!("Connected to {}. Type `help` for help.", self.server.client.url()))?;
         self.is_interactive = true;
         let is_stale = Arc::new(AtomicBool::new(true));
         let mut editor = editor(Completer::new(&self.server, is_stale.clone())?);

@@ -3,8 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use headwater_client::Security;
-use headwater_client::http::{Call, Streamed};
+use headwater_client::http::{Call, ServiceClient, Streamed};
 use serde_json::Value;
 
 use crate::ShellError;
@@ -13,15 +12,11 @@ use crate::entities::text;
 /// The size of a whole answer of `/ksql`, and of one line of a query's answer.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
-/// The way to a server. It has no `Debug`, because it may hold a password.
+/// The way to a server.
 #[derive(Clone)]
 pub struct Server {
-    /// The URL, without a login and without a slash at its end.
-    pub url: String,
-    /// The value of the header `Authorization`.
-    pub authorization: Option<String>,
-    /// The settings for `https`.
-    pub tls: Security,
+    /// Its URL, login and TLS.
+    pub client: ServiceClient,
     /// The time for a statement, and for the start of a query's answer.
     pub timeout: Duration,
 }
@@ -33,10 +28,9 @@ impl Server {
         request: &Value,
         more_time: Duration,
     ) -> Result<Vec<Value>, ShellError> {
-        let url = format!("{}/ksql", self.url);
         let call =
-            Call { timeout: self.timeout.saturating_add(more_time), ..self.call(&url, request) };
-        let answer = call.send().await.map_err(|error| self.unreachable(error))?;
+            Call { timeout: self.timeout.saturating_add(more_time), ..self.call("/ksql", request) };
+        let answer = self.client.send(call).await.map_err(|error| self.unreachable(error))?;
         match serde_json::from_slice(&answer.body) {
             Ok(Value::Array(entities)) if answer.status == 200 => Ok(entities),
             _ => Err(self.refusal(answer.status, &answer.body)),
@@ -45,9 +39,8 @@ impl Server {
 
     /// Sends a `SELECT` or a `PRINT` to `/query`.
     pub(crate) async fn query(&self, request: &Value) -> Result<Lines<'_>, ShellError> {
-        let url = format!("{}/query", self.url);
-        let answer =
-            self.call(&url, request).open().await.map_err(|error| self.unreachable(error))?;
+        let answer = self.client.open(self.call("/query", request)).await;
+        let answer = answer.map_err(|error| self.unreachable(error))?;
         let mut lines = Lines { server: self, answer, partial: Vec::new() };
         if lines.answer.status == 200 {
             return Ok(lines);
@@ -58,22 +51,19 @@ impl Server {
         Err(self.refusal(lines.answer.status, &lines.partial))
     }
 
-    fn call<'a>(&'a self, url: &'a str, request: &Value) -> Call<'a> {
+    fn call<'a>(&self, path: &'a str, request: &Value) -> Call<'a> {
         let json = || "application/vnd.ksql.v1+json".to_owned();
-        let mut headers = vec![("accept", json()), ("content-type", json())];
-        headers.extend(self.authorization.clone().map(|value| ("authorization", value)));
         Call {
-            headers,
+            headers: vec![("accept", json()), ("content-type", json())],
             body: request.to_string().into_bytes(),
-            tls: Some(&self.tls),
             timeout: self.timeout,
             bytes_max: ANSWER_BYTES_MAX,
-            ..Call::post(url)
+            ..Call::post(path)
         }
     }
 
     fn unreachable(&self, error: io::Error) -> ShellError {
-        ShellError::Unreachable { url: self.url.clone(), error }
+        ShellError::Unreachable { url: self.client.url().to_owned(), error }
     }
 
     fn refusal(&self, status: u16, body: &[u8]) -> ShellError {
@@ -81,7 +71,7 @@ impl Server {
             message if !message.is_empty() => message,
             _ => format!(
                 "{} answers with the status {status}, and not as an SQL server does",
-                self.url
+                self.client.url()
             ),
         };
         if status == 401 { ShellError::Login(message) } else { ShellError::Refused(message) }

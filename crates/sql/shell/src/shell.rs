@@ -5,9 +5,9 @@ use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
+use headwater_client::OwnRuntime;
 use headwater_sql_syntax::{Piece, Statement, Types, Variables, split};
 use serde_json::{Value, json};
-use tokio::runtime::Runtime;
 
 use crate::output::{Printer, printable};
 use crate::rows::Rows;
@@ -25,7 +25,7 @@ pub struct Shell {
     pub(crate) server: Server,
     output: Output,
     read_file: fn(&Path) -> io::Result<String>,
-    runtime: Runtime,
+    runtime: OwnRuntime,
     settings: BTreeMap<String, String>,
     variables: Variables,
     /// The number of the session's last change. Another server behind the same URL waits until it knows it.
@@ -219,7 +219,7 @@ impl Shell {
         &self,
         work: impl Future<Output = Result<T, ShellError>>,
     ) -> Result<T, ShellError> {
-        self.runtime.block_on(async {
+        self.runtime.wait(async {
             tokio::select! {
                 biased;
                 Ok(()) = tokio::signal::ctrl_c(), if self.is_interactive => Err(ShellError::Interrupted),
@@ -229,7 +229,8 @@ impl Shell {
     }
 }
 
-pub(crate) fn runtime() -> Result<Runtime, ShellError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+/// It also runs while the prompt waits, so it closes the connection of an interrupted query at once.
+pub(crate) fn runtime() -> Result<OwnRuntime, ShellError> {
+    let runtime = OwnRuntime::start("sql-shell");
     runtime.map_err(|error| ShellError::Refused(format!("The shell cannot start: {error}")))
 }

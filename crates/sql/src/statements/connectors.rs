@@ -8,10 +8,8 @@ use super::cluster::Entity;
 use crate::config::{ConfigError, Given, plain};
 use crate::limits::{ANSWER_BYTES_MAX, SERVICE_TIME_MAX};
 use crate::refusal::{Outcome, Refusal};
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
-use headwater_client::http::Call;
-use headwater_client::{Security, read_properties};
+use headwater_client::http::{Authorization, Call, ServiceClient};
+use headwater_client::read_properties;
 use headwater_http::internal::{ON_BEHALF_OF, Operation, Resource, WHOAMI, on_behalf_of};
 use headwater_sql_syntax::{ConnectorKind, Describe, Listing, Name, Property, Statement};
 use serde_json::{Map, Value as Json, json};
@@ -19,41 +17,35 @@ use serde_json::{Map, Value as Json, json};
 const URL: &str = "ksql.connect.url";
 const LOGIN_FILE: &str = "ksql.connect.basic.auth.credentials.file";
 
-/// The way to Connect. It has no `Debug`, because it holds the login.
+/// The way to Connect. Without a login of its own, the server passes on that of its caller.
 #[derive(Clone)]
-pub(crate) struct ConnectApi {
-    url: String,
-    /// Without a login of its own, the server passes on that of its caller.
-    authorization: Option<String>,
-    tls: Option<Security>,
-}
+pub(crate) struct ConnectApi(ServiceClient);
 
 impl ConnectApi {
     pub fn from_settings(given: &mut Given) -> Result<Option<Self>, ConfigError> {
-        let mut tls = given.take("ksql.connect.ssl.", "ksql.connect.");
+        let mut ssl = given.take("ksql.connect.ssl.", "ksql.connect.");
         let source = given.text("ksql.connect.basic.auth.credentials.source");
         let file = given.text(LOGIN_FILE);
         let Some(url) = given.text(URL) else { return Ok(None) };
-        let is_https = url.starts_with("https://");
-        if url.contains('@') || !(is_https || (url.starts_with("http://") && tls.is_empty())) {
-            let rule = "must be http://HOST:PORT, or https://HOST:PORT as ksql.connect.ssl.* needs";
-            return Err(ConfigError(format!("{URL} {rule}")));
+        // The worker that confirms the caller must be the one that gets the request.
+        if url.contains(['@', ',']) {
+            return Err(ConfigError(format!("{URL} must be one URL without a login")));
         }
-        tls.insert("security.protocol".to_owned(), "SSL".to_owned());
+        if !ssl.is_empty() {
+            ssl.insert("security.protocol".to_owned(), "SSL".to_owned());
+        }
+        let client = ServiceClient::from_settings(&url, ssl)
+            .map_err(|error| ConfigError(format!("{URL}: {error}")))?;
         let login = || {
             let wrong = || ConfigError(format!("{LOGIN_FILE} must have a username and a password"));
             let entries = read_properties(file.ok_or_else(wrong)?).map_err(plain)?;
             let get =
                 |name| entries.iter().find(|it| it.0 == name).map(|it| &it.1).ok_or_else(wrong);
-            let login = STANDARD.encode(format!("{}:{}", get("username")?, get("password")?));
-            Ok(format!("Basic {login}"))
+            Ok(Authorization::basic(format!("{}:{}", get("username")?, get("password")?)))
         };
         let has_login = source.is_some_and(|it| !it.eq_ignore_ascii_case("none"));
-        Ok(Some(Self {
-            url: url.trim_end_matches('/').to_owned(),
-            authorization: has_login.then(login).transpose()?,
-            tls: is_https.then(|| Security::from_properties(tls)).transpose().map_err(plain)?,
-        }))
+        let login: Result<_, ConfigError> = has_login.then(login).transpose();
+        Ok(Some(Self(client.with_login(login?))))
     }
 }
 
@@ -169,26 +161,27 @@ impl Script<'_> {
 
     async fn call(&self, method: &str, path: &str, body: Option<Json>) -> Outcome<Json> {
         let missing = || Refusal::bad_statement(format_args!("connectors need the setting {URL}"));
-        let api = self.shared.config.connect.as_ref().ok_or_else(missing)?;
-        let callers = || Some(self.authorization?.to_str().ok()?.to_owned());
-        let login = api.authorization.clone().or_else(callers).map(|it| ("authorization", it));
+        let ConnectApi(client) = self.shared.config.connect.as_ref().ok_or_else(missing)?;
+        let callers = || Some(Authorization(self.authorization?.to_str().ok()?.to_owned()));
+        let client = client.clone().with_login(client.login.clone().or_else(callers));
         let user = self.session.caller.checked_principal();
-        let url = format!("{}{path}", api.url);
         let call = Call {
             method,
-            headers: login
+            headers: user
+                .map(|user| (ON_BEHALF_OF, on_behalf_of(user)))
                 .into_iter()
-                .chain(user.map(|user| (ON_BEHALF_OF, on_behalf_of(user))))
                 .chain([("content-type", "application/json".into())])
                 .collect(),
             body: body.map(|body| body.to_string().into()).unwrap_or_default(),
-            tls: api.tls.as_ref(),
             timeout: SERVICE_TIME_MAX,
             bytes_max: ANSWER_BYTES_MAX,
-            ..Call::get(&url)
+            ..Call::get(path)
         };
-        let answer = call.send().await.map_err(|error| {
-            Refusal::unavailable(format_args!("Connect at {} does not answer: {error}", api.url))
+        let answer = client.send(call).await.map_err(|error| {
+            Refusal::unavailable(format_args!(
+                "Connect at {} does not answer: {error}",
+                client.url()
+            ))
         })?;
         let body: Json = serde_json::from_slice(&answer.body).unwrap_or_default();
         let message = body.get("message").and_then(Json::as_str).unwrap_or("it names no reason");

@@ -5,11 +5,9 @@ use super::tls::Tls;
 use super::token::{OAuthToken, no_token};
 use super::{Lookup, Security, refusal_in, unusable};
 use crate::core::{ConfigError, ConnectionError};
-use crate::net::http::{Call, Target};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
-use headwater_security::Secret;
+use crate::net::http::{Authorization, Call, Target};
 use headwater_security::jaas::Module;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -24,7 +22,7 @@ pub(super) struct Endpoint {
     url: String,
     /// Its name in errors. The rest of the URL may hold a secret.
     server: String,
-    id_and_secret: Secret,
+    login: Authorization,
     form: String,
     https: Security,
     timeout: Duration,
@@ -72,7 +70,7 @@ impl Endpoint {
         Ok(Self {
             url,
             server: target.address.to_string(),
-            id_and_secret: format!("{id}:{secret}").into(),
+            login: Authorization::basic(format!("{id}:{secret}")),
             form: format!("grant_type=client_credentials{scope}"),
             https: Security { tls, ..Security::default() },
             timeout: time("sasl.login.connect.timeout.ms")? + time("sasl.login.read.timeout.ms")?,
@@ -83,10 +81,7 @@ impl Endpoint {
         let Self { server, .. } = self;
         let headers = vec![
             ("accept", "application/json".to_owned()),
-            (
-                "authorization",
-                format!("Basic {}", BASE64_STANDARD.encode(self.id_and_secret.expose())),
-            ),
+            ("authorization", self.login.0.clone()),
             ("content-type", "application/x-www-form-urlencoded".to_owned()),
         ];
         let call = Call {
@@ -134,9 +129,7 @@ impl Endpoint {
 }
 
 fn url_encoded(text: &str) -> String {
-    let encoded = |byte: u8| match byte.is_ascii_alphanumeric() || b"-._*".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encoded).collect()
+    const ENCODED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'*');
+    utf8_percent_encode(text, ENCODED).to_string()
 }

@@ -35,10 +35,14 @@ impl Security {
         Self { tls: Some(Tls(Arc::new(current))), ..self }
     }
 
-    /// The TLS of `security`, else one that trusts the system's certificates.
-    pub(in crate::net) fn https(security: Option<&Self>) -> io::Result<Tls> {
-        let own = security.and_then(|security| security.tls.clone());
-        own.map_or_else(|| Tls::new(&|_| None).map_err(io::Error::other), Ok)
+    /// Its TLS, else one that trusts the system's certificates.
+    pub(in crate::net) fn https(&self) -> io::Result<Tls> {
+        self.tls.clone().map_or_else(|| Tls::new(&|_| None).map_err(io::Error::other), Ok)
+    }
+
+    /// The settings that a new connection would get.
+    pub(in crate::net) fn tls_config(&self) -> Option<Arc<ClientConfig>> {
+        self.tls.as_ref().map(|tls| (tls.0)())
     }
 }
 

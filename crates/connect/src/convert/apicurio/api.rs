@@ -2,8 +2,7 @@
 
 use crate::convert::ConvertError;
 use bytes::Bytes;
-use headwater_client::Security;
-use headwater_client::http::Call;
+use headwater_client::http::{Call, ServiceClient};
 use headwater_connector::{Json, json};
 use headwater_registry_client::{Import, ParsedSchema, SchemaType};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -44,11 +43,9 @@ impl Artifact {
 }
 
 pub(super) struct Api {
-    /// It ends with the API's version, and has no user or password.
-    pub url: String,
+    /// Its URL ends with the API's version.
+    pub client: ServiceClient,
     pub is_v2: bool,
-    pub authorization: Option<String>,
-    pub tls: Option<Security>,
     /// The kind of the ids that the calls return.
     pub ids: IdKind,
 }
@@ -182,16 +179,15 @@ impl Api {
         mut headers: Vec<(&'static str, String)>,
     ) -> Result<(u16, Bytes), ConvertError> {
         headers.extend(body.map(|_| ("content-type", "application/json".to_owned())));
-        headers.extend(self.authorization.clone().map(|login| ("authorization", login)));
-        let url = format!("{}{path}", self.url);
         let call = Call {
             headers,
             body: body.unwrap_or_default().into(),
-            tls: self.tls.as_ref(),
             bytes_max: ANSWER_BYTES_MAX,
-            ..if body.is_some() { Call::post(&url) } else { Call::get(&url) }
+            // Each `POST` searches, or adds only what is missing.
+            is_repeatable: true,
+            ..if body.is_some() { Call::post(path) } else { Call::get(path) }
         };
-        let answer = call.send().await.map_err(|error| self.failure(error))?;
+        let answer = self.client.send(call).await.map_err(|error| self.failure(error))?;
         Ok((answer.status, answer.body))
     }
 
@@ -213,7 +209,8 @@ impl Api {
     }
 
     fn failure(&self, reason: impl std::fmt::Display) -> ConvertError {
-        ConvertError { message: format!("the registry {}: {reason}", self.url), is_transient: true }
+        let message = format!("the registry {}: {reason}", self.client.url());
+        ConvertError { message, is_transient: true }
     }
 }
 

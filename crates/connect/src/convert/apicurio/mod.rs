@@ -10,10 +10,9 @@ use super::registry::{AVRO, flag, only};
 use super::writer::{Plan, Writer, Writers};
 use super::{CACHED_MAX, ConvertError, Part};
 use api::{Api, Artifact, IdKind};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use headwater_client::Security;
+use headwater_client::ConfigError;
+use headwater_client::http::{Authorization, ServiceClient};
 use headwater_connector::{ByteString, Data, Finding, Kind, Setting, Settings};
 use headwater_formats::{ProtobufNulls, Schema, schema_text};
 use headwater_registry_client::{ParsedSchema, SchemaType};
@@ -300,9 +299,9 @@ impl ApicurioConverter {
 }
 
 fn api(settings: &Settings) -> Result<Api, Finding> {
-    let url = settings.text(URL).trim_end_matches('/').to_owned();
+    let url = settings.text(URL).trim_end_matches('/');
     let is_v2 = url.ends_with("/v2");
-    if !(is_v2 || url.ends_with("/v3")) || !url.starts_with("http") || url.contains('@') {
+    if !(is_v2 || url.ends_with("/v3")) || !url.starts_with("http") || url.contains(['@', ',']) {
         let form =
             "it must be like http://HOST:8080/apis/registry/v3, with v2 or v3 and without a user";
         return Err(Finding::new(URL.name, form));
@@ -310,22 +309,21 @@ fn api(settings: &Settings) -> Result<Api, Finding> {
     if settings.get(TRUSTED).is_some() && !url.starts_with("https:") {
         return Err(Finding::new(TRUSTED.name, "the registry's URL does not begin with https"));
     }
-    let tls = settings.get(TRUSTED).map(|file| {
-        let password = settings.get(TRUSTED_PASSWORD).map(|it| ("ssl.truststore.password", it));
-        let given = [
-            ("security.protocol", "SSL"),
-            ("ssl.truststore.location", file),
-            ("ssl.truststore.type", settings.text(TRUSTED_TYPE)),
-        ];
-        Security::from_properties(given.into_iter().chain(password))
-    });
+    let mut ssl = Vec::new();
+    if let Some(file) = settings.get(TRUSTED) {
+        ssl.push(("ssl.truststore.location", file));
+        ssl.push(("ssl.truststore.type", settings.text(TRUSTED_TYPE)));
+        ssl.extend(settings.get(TRUSTED_PASSWORD).map(|it| ("ssl.truststore.password", it)));
+    }
+    let client = ServiceClient::from_settings(url, ssl).map_err(|error| match error {
+        ConfigError::Conflict { .. } => Finding::new(URL.name, error),
+        _ => Finding::new(TRUSTED.name, error),
+    })?;
     let login = settings.get(USER).map(|user| format!("{user}:{}", settings.text(PASSWORD)));
     let is_global = settings.get(IDS).map_or(is_v2, |it| it == IdKind::Global.name());
     Ok(Api {
-        url,
+        client: client.with_login(login.map(Authorization::basic)),
         is_v2,
-        authorization: login.map(|login| format!("Basic {}", BASE64_STANDARD.encode(login))),
-        tls: tls.transpose().map_err(|error| Finding::new(TRUSTED.name, error))?,
         ids: if is_global { IdKind::Global } else { IdKind::Content },
     })
 }

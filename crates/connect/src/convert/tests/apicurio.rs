@@ -51,8 +51,10 @@ fn start_registry() -> String {
             let length = head.iter().find_map(|it| it.strip_prefix("content-length: "));
             stream.read_exact(&mut vec![0; length.map_or(0, |it| it.parse().unwrap())]).unwrap();
             let (status, body) = answer(&head[0]);
-            let text =
-                format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            let text = format!(
+                "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+                body.len()
+            );
             stream.get_mut().write_all(text.as_bytes()).unwrap();
         }
     });

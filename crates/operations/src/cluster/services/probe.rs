@@ -3,7 +3,7 @@
 use crate::cluster::findings::{Finding, Severity};
 use crate::layout::PROBE_TIMEOUT;
 use futures_util::future::join_all;
-use headwater_client::http::Call;
+use headwater_client::http::{Call, ServiceUrl};
 use headwater_client::{AdminClient, Security};
 
 /// A finding quotes so much of an answer.
@@ -24,9 +24,10 @@ pub async fn not_ready(admin: &AdminClient, urls: &[String]) -> Finding {
 
 /// `None` if the service is ready.
 async fn ask(url: &str, security: &Security) -> Option<String> {
-    let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
-    let without_login = rest.rsplit_once('@').map_or(rest, |(_, host)| host);
-    let service = format!("{scheme}://{}", without_login.trim_end_matches('/'));
+    let service = match ServiceUrl::parse(url) {
+        Ok(server) => server.url,
+        Err(reason) => return Some(reason.to_owned()),
+    };
     let url = format!("{service}/readyz");
     let call = Call { tls: Some(security), timeout: PROBE_TIMEOUT, ..Call::get(&url) };
     let reason = match call.send().await {

@@ -2,7 +2,7 @@
 
 use crate::commands::{config, profile};
 use crate::exit::{Failure, Failures};
-use crate::login::{Login, SQL};
+use crate::login::{self, SQL};
 use crate::options::{Format, Global};
 use crate::text_file;
 use clap::Args;
@@ -46,9 +46,8 @@ impl Sql {
     /// # Errors
     /// A script cannot be read, a statement fails, or the server cannot be reached.
     pub fn run(self, global: &Global) -> Result<(), Failures> {
-        let Login { url, authorization } = Login::find(SQL, self.url, global)?;
-        let tls = global.client.security.clone();
-        let server = Server { url, authorization, tls, timeout: global.timeout };
+        let server =
+            Server { client: login::client(SQL, self.url, global)?, timeout: global.timeout };
         let output = match global.output {
             Format::Json => Output::Json,
             Format::Table if io::stdout().is_terminal() => Output::Window,

@@ -1,11 +1,11 @@
 //! `headwater cluster health`.
 
 use crate::exit::{FAILED, Failures};
-use crate::login::Login;
 use crate::options::Global;
 use crate::output::{alarming, print, printable};
 use clap::Args;
 use headwater_client::AdminClient;
+use headwater_client::http::ServiceUrl;
 use headwater_operations::cluster::health::{self, Finding, Options, Report, Severity};
 use headwater_types::BrokerId;
 use std::io::{self, Write};
@@ -26,7 +26,7 @@ pub struct Health {
     wait: bool,
 
     /// Also ask whether the service at this HOST:PORT or URL is ready; may be repeated
-    #[arg(long, value_name = "URL", conflicts_with = "before_stop", value_parser = |url: &str| Login::parse(url).map(|it| it.url))]
+    #[arg(long, value_name = "URL", conflicts_with = "before_stop", value_parser = |url: &str| ServiceUrl::parse(url).map(|it| it.url))]
     service: Vec<String>,
 
     /// Leave out the registry, Connect and SQL

@@ -1,10 +1,10 @@
 //! The way to a worker: its address, its login, and its answers as failures.
 
 use crate::exit::Failure;
-use crate::login::{CONNECT, Login};
+use crate::login::{self, CONNECT};
 use crate::options::Global;
 use clap::Args;
-use headwater_client::http::{Call, Streamed};
+use headwater_client::http::{Call, ServiceClient, Streamed};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::io;
@@ -30,16 +30,13 @@ impl std::fmt::Debug for Address {
 }
 
 pub struct Worker<'a> {
-    /// Without the login.
-    url: String,
-    authorization: Option<String>,
+    client: ServiceClient,
     global: &'a Global,
 }
 
 impl<'a> Worker<'a> {
     pub fn new(address: Address, global: &'a Global) -> Result<Self, Failure> {
-        let Login { url, authorization } = Login::find(CONNECT, address.connect, global)?;
-        Ok(Self { url, authorization, global })
+        Ok(Self { client: login::client(CONNECT, address.connect, global)?, global })
     }
 
     pub async fn get(&self, path: &str) -> Result<Value, Failure> {
@@ -71,8 +68,7 @@ impl<'a> Worker<'a> {
 
     /// Sends a request whose answer is a stream of JSON lines.
     pub async fn post_for_lines(&self, path: &str, body: &Value) -> Result<Lines<'_>, Failure> {
-        let url = format!("{}{path}", self.url);
-        let opened = self.call("POST", &url, Some(body)).open().await;
+        let opened = self.client.open(self.call("POST", path, Some(body))).await;
         let answer = opened.map_err(|error| self.unreachable(&error))?;
         let (status, mut lines) =
             (answer.status, Lines { worker: self, answer, buffer: Vec::new() });
@@ -84,7 +80,7 @@ impl<'a> Worker<'a> {
 
     fn refusal(&self, status: u16, answer: &Value, path: &str) -> Failure {
         let failure = match text(answer, "/message").as_str() {
-            "" => Failure::failed(format!("{} answers {status}", self.url)),
+            "" => Failure::failed(format!("{} answers {status}", self.client.url())),
             message => Failure::failed(message),
         };
         failure.with_better_remedy(match status {
@@ -93,18 +89,15 @@ impl<'a> Worker<'a> {
         })
     }
 
-    fn call<'b>(&'b self, method: &'b str, url: &'b str, body: Option<&Value>) -> Call<'b> {
+    fn call<'b>(&self, method: &'b str, path: &'b str, body: Option<&Value>) -> Call<'b> {
         let json = || "application/json".to_owned();
-        let mut headers = vec![("accept", json()), ("content-type", json())];
-        headers.extend(self.authorization.clone().map(|value| ("authorization", value)));
         Call {
             method,
-            url,
-            headers,
+            headers: vec![("accept", json()), ("content-type", json())],
             body: body.map(|body| body.to_string().into_bytes()).unwrap_or_default(),
-            tls: Some(&self.global.client.security),
             timeout: self.global.timeout,
             bytes_max: ANSWER_BYTES_MAX,
+            ..Call::get(path)
         }
     }
 
@@ -115,11 +108,12 @@ impl<'a> Worker<'a> {
             }
             _ => "start the worker, or name it with --connect",
         };
-        Failure::unreachable(format!("no answer from {}: {error}", self.url)).with_remedy(remedy)
+        Failure::unreachable(format!("no answer from {}: {error}", self.client.url()))
+            .with_remedy(remedy)
     }
 
     fn not_json(&self) -> Failure {
-        Failure::failed(format!("{} does not answer in JSON", self.url))
+        Failure::failed(format!("{} does not answer in JSON", self.client.url()))
             .with_remedy("name a Connect worker with --connect")
     }
 
@@ -129,8 +123,7 @@ impl<'a> Worker<'a> {
         path: &str,
         body: Option<&Value>,
     ) -> Result<(u16, Value), Failure> {
-        let url = format!("{}{path}", self.url);
-        let answer = self.call(method, &url, body).send().await;
+        let answer = self.client.send(self.call(method, path, body)).await;
         let answer = answer.map_err(|error| self.unreachable(&error))?;
         match serde_json::from_slice(&answer.body) {
             Ok(json) => Ok((answer.status, json)),

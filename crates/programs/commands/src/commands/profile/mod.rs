@@ -7,7 +7,7 @@ pub use store::path;
 
 use crate::client_settings::{ClientSettings, Pairs};
 use crate::exit::{Failure, Failures};
-use crate::login::{CONNECT, Login, REGISTRY, SQL, Saved};
+use crate::login::{CONNECT, REGISTRY, SQL, Saved};
 use crate::options::{Format, Given, Global};
 use crate::output::{Table, joined, print};
 use crate::registry::{self, Addresses};
@@ -125,7 +125,7 @@ fn parse_registry(url: &str) -> Result<Hidden, ConfigError> {
 }
 
 fn parse_url(url: &str) -> Result<Hidden, &'static str> {
-    Login::parse(url).map(|_| Hidden(url.to_owned()))
+    headwater_client::http::ServiceUrl::parse(url).map(|_| Hidden(url.to_owned()))
 }
 
 fn without_login(url: &str) -> String {

@@ -1,0 +1,236 @@
+//! The URLs, the login and the TLS of one service. Start at [`ServiceClient`].
+//!
+//! No error and no `Debug` here may show a password or a token.
+
+use super::pool::{IDLE_TIME, Pool, send_once};
+use super::{Call, Request, Response, Streamed, Target};
+use crate::core::ConfigError;
+use crate::net::security::Security;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use percent_encoding::percent_decode_str;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
+use std::time::Duration;
+use std::{fmt, io, mem};
+
+/// A TLS setting whose name ends like this names a key store or a trust store.
+const STORE_ENDINGS: [&str; 5] = ["location", "certificates", "chain", "key", "pem"];
+
+/// A client for the servers of one service. Clones share their connections.
+///
+/// The `url` of each [`Call`] is a path here, and its `tls` does not count.
+///
+/// Only a `GET` and a [repeatable](Call::is_repeatable) call use idle connections and go on to the next server. Any other
+/// call is sent once, on a new connection. On an old one it could fail without telling whether it was carried out.
+#[derive(Clone)]
+pub struct ServiceClient {
+    /// It replaces the logins of the URLs.
+    pub login: Option<Authorization>,
+    /// Never empty.
+    servers: Arc<[ServiceUrl]>,
+    /// The index of the server that is asked first.
+    current: Arc<AtomicUsize>,
+    pool: Arc<Pool>,
+}
+
+impl ServiceClient {
+    /// A client for one server. `https` uses the TLS settings of `tls`, or else trusts the system's certificates.
+    pub fn new(server: ServiceUrl, tls: Security) -> Self {
+        Self::of(vec![server], tls)
+    }
+
+    /// Reads URLs with commas, and the `ssl.*` settings of Kafka's clients. If these name a store or include
+    /// `security.protocol`, all URLs must use TLS, and that is the default for `HOST:PORT`.
+    ///
+    /// # Errors
+    /// A URL is malformed, or the TLS settings cannot be honoured. The caller adds the name of its setting.
+    pub fn from_settings<K: AsRef<str>, V: AsRef<str>>(
+        urls: &str,
+        ssl: impl IntoIterator<Item = (K, V)>,
+    ) -> Result<Self, ConfigError> {
+        let given: Vec<_> = ssl.into_iter().collect();
+        let mut ssl: Vec<(&str, &str)> =
+            given.iter().map(|(name, value)| (name.as_ref(), value.as_ref())).collect();
+        let needs_tls = ssl.iter().any(|(name, value)| {
+            *name == "security.protocol"
+                || (!value.is_empty() && STORE_ENDINGS.iter().any(|end| name.ends_with(end)))
+        });
+        let conflict = |what| ConfigError::Conflict { what };
+        let urls = urls.split(',').filter(|url| !url.trim().is_empty());
+        let scheme = if needs_tls { "https" } else { "http" };
+        let servers: Result<Vec<_>, _> = urls.map(|url| ServiceUrl::read(url, scheme)).collect();
+        let servers = servers.map_err(conflict)?;
+        if servers.is_empty() {
+            return Err(conflict("the URL is missing"));
+        }
+        if needs_tls && !servers.iter().all(ServiceUrl::is_https) {
+            return Err(conflict("a setting asks for TLS, so each URL must begin with https://"));
+        }
+        ssl.push(("security.protocol", "SSL"));
+        let tls = servers.iter().any(ServiceUrl::is_https).then(|| Security::from_properties(ssl));
+        Ok(Self::of(servers, tls.transpose()?.unwrap_or_default()))
+    }
+
+    fn of(servers: Vec<ServiceUrl>, tls: Security) -> Self {
+        let pool = Arc::new(Pool::new(tls, IDLE_TIME));
+        Self { login: None, servers: servers.into(), current: Arc::default(), pool }
+    }
+
+    /// The same client with another login.
+    #[must_use]
+    pub fn with_login(self, login: Option<Authorization>) -> Self {
+        Self { login, ..self }
+    }
+
+    /// A connection that was idle for this long is not used again.
+    #[must_use]
+    pub fn with_idle_time(self, time: Duration) -> Self {
+        Self { pool: Arc::new(Pool::new(self.pool.tls.clone(), time)), ..self }
+    }
+
+    /// All URLs, without logins.
+    pub fn urls(&self) -> Vec<&str> {
+        self.servers.iter().map(|server| server.url.as_str()).collect()
+    }
+
+    /// The URL of the server that is asked first.
+    pub fn url(&self) -> &str {
+        self.servers.get(self.current.load(Relaxed)).map_or("", |server| server.url.as_str())
+    }
+
+    /// Moves on by `steps` servers, so that clients spread over them or a retry goes to another.
+    pub fn prefer(&self, steps: usize) {
+        self.current.store((self.current.load(Relaxed) + steps) % self.servers.len(), Relaxed);
+    }
+
+    /// Gives the first whole answer.
+    ///
+    /// # Errors
+    /// The failure of the last server that was asked. No status code is an error.
+    pub async fn send(&self, call: Call<'_>) -> io::Result<Response> {
+        let outcome = self.fail_over(call, |_, outcome| outcome).await;
+        outcome.map_err(|mut all| all.pop().unwrap_or_else(|| io::ErrorKind::NotFound.into()))
+    }
+
+    /// Asks each server in turn, until `read` accepts an outcome. It gets the server's URL too. The next call begins with
+    /// that server.
+    ///
+    /// # Errors
+    /// The errors of `read`, one for each server that was asked.
+    pub async fn fail_over<T, E>(
+        &self,
+        mut call: Call<'_>,
+        mut read: impl FnMut(&str, io::Result<Response>) -> Result<T, E>,
+    ) -> Result<T, Vec<E>> {
+        call.is_repeatable |= call.method == "GET";
+        let body = Bytes::from(mem::take(&mut call.body));
+        let (first, count) = (self.current.load(Relaxed), self.servers.len());
+        let mut failures = Vec::new();
+        for step in 0..if call.is_repeatable { count } else { 1 } {
+            let index = (first + step) % count;
+            let Some(server) = self.servers.get(index) else { break };
+            let outcome = self.ask(server, &call, body.clone()).await;
+            match read(&server.url, outcome) {
+                Ok(accepted) => {
+                    self.current.store(index, Relaxed);
+                    return Ok(accepted);
+                }
+                Err(failure) => failures.push(failure),
+            }
+        }
+        Err(failures)
+    }
+
+    /// As [`Call::open`], at the current server.
+    ///
+    /// # Errors
+    /// No head came in time.
+    pub async fn open(&self, mut call: Call<'_>) -> io::Result<Streamed> {
+        let server = self.servers.get(self.current.load(Relaxed)).ok_or(io::ErrorKind::NotFound)?;
+        let body = mem::take(&mut call.body).into();
+        let request = self.request(server, &call, body)?;
+        call.streamed(send_once(Some(&self.pool.tls), request)).await
+    }
+
+    async fn ask(&self, server: &ServiceUrl, call: &Call<'_>, body: Bytes) -> io::Result<Response> {
+        let request = self.request(server, call, body)?;
+        if !call.is_repeatable {
+            return call.whole(send_once(Some(&self.pool.tls), request)).await;
+        }
+        // If the server's machine has gone, each idle connection would cost another timeout.
+        call.whole(self.pool.send(request)).await.inspect_err(|_| self.pool.clear())
+    }
+
+    fn request(&self, server: &ServiceUrl, call: &Call<'_>, body: Bytes) -> io::Result<Request> {
+        let login = self.login.as_ref().or(server.login.as_ref());
+        call.request(&format!("{}{}", server.url, call.url), login, body)
+    }
+}
+
+impl fmt::Debug for ServiceClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("ServiceClient").field(&self.urls()).finish()
+    }
+}
+
+/// The address of one server, split from its login.
+#[derive(Clone, Debug)]
+pub struct ServiceUrl {
+    /// With a scheme, and without a login or a final slash.
+    pub url: String,
+    /// Only this server gets it.
+    pub login: Option<Authorization>,
+}
+
+impl ServiceUrl {
+    /// Reads `[SCHEME://][USER:PASSWORD@]HOST[:PORT][/PATH]`. The default scheme is `http`.
+    ///
+    /// # Errors
+    /// It is malformed. The error does not quote it, because it may then hold a password anywhere.
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        Self::read(text, "http")
+    }
+
+    fn read(text: &str, default_scheme: &str) -> Result<Self, &'static str> {
+        let text = text.trim();
+        let (scheme, rest) = text.split_once("://").unwrap_or((default_scheme, text));
+        // The last `@` counts, because people do not encode their passwords.
+        let (login, rest) = rest.rsplit_once('@').map_or((None, rest), |it| (Some(it.0), it.1));
+        let url = format!("{}://{}", scheme.to_ascii_lowercase(), rest.trim_end_matches('/'));
+        let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#\"\\".contains(&byte);
+        if !url.bytes().all(is_plain) || Target::parse(&url).is_err() {
+            return Err("the address must be HOST:PORT, or a URL like https://HOST:PORT/PATH");
+        }
+        let login = login.map(|it| Authorization::basic(Vec::from_iter(percent_decode_str(it))));
+        Ok(Self { url, login })
+    }
+
+    /// Whether requests are encrypted.
+    pub fn is_https(&self) -> bool {
+        self.url.starts_with("https:")
+    }
+}
+
+/// The value of the header `Authorization`.
+#[derive(Clone, PartialEq)]
+pub struct Authorization(pub String);
+
+impl Authorization {
+    /// A login with `USER:PASSWORD`.
+    pub fn basic(user_and_password: impl AsRef<[u8]>) -> Self {
+        Self(format!("Basic {}", BASE64_STANDARD.encode(user_and_password)))
+    }
+
+    /// A login with an OAuth token.
+    pub fn bearer(token: &str) -> Self {
+        Self(format!("Bearer {token}"))
+    }
+}
+
+impl fmt::Debug for Authorization {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("[hidden]")
+    }
+}
