@@ -27,6 +27,10 @@ mod codec;
 mod decimal;
 mod error;
 pub mod framing;
+#[doc(hidden)]
+pub mod internal {
+    pub use headwater_types::internal::java;
+}
 pub mod json;
 #[cfg(feature = "json-schema")]
 mod json_schema;

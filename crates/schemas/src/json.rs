@@ -10,8 +10,6 @@ mod parse;
 
 use std::fmt::{self, Write};
 
-pub use number::java_double;
-
 use crate::InvalidSchema;
 
 /// A JSON value.

@@ -19,6 +19,10 @@
 pub mod buggify;
 mod error_code;
 mod ids;
+#[doc(hidden)]
+pub mod internal {
+    pub mod java;
+}
 mod nearest;
 mod offset;
 pub mod properties;

@@ -81,8 +81,8 @@ const EDGES: [(&str, &[&str]); 68] = [
         "headwater-offline",
         &["client", "controller", "log", "metadata", "protocol", "security", "types"],
     ),
-    ("headwater-schemas", &[]),
-    ("headwater-formats", &["schemas"]),
+    ("headwater-schemas", &["types"]),
+    ("headwater-formats", &["schemas", "types"]),
     ("headwater-state-topic", &["client", "consumer", "producer", "types"]),
     ("headwater-http", &["client", "security"]),
     // Only its feature `testing` uses the broker.

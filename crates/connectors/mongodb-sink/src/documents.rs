@@ -1,5 +1,6 @@
 //! Turns the key and the value of a record into BSON, with the types that the original gives them.
 
+use headwater_connector::formats::internal::java::sort_as_hash_map;
 use headwater_connector::formats::{Decimal, Schema, Value};
 use headwater_connector::{Data, Record};
 use headwater_mongodb::parse::{self, DEPTH_MAX};
@@ -134,21 +135,13 @@ fn map(
     schema: Option<&Schema>,
     nulls: Nulls,
 ) -> Result<Document, String> {
-    let last_bucket = (entries.len() * 4).div_ceil(3).next_power_of_two().max(16) - 1;
     let mut fields = Vec::with_capacity(entries.len());
     for (name, value) in entries {
         let name = name.as_str().ok_or("a map has a key that is not a string")?;
-        let hash = name
-            .encode_utf16()
-            .fold(0_u32, |it, unit| it.wrapping_mul(31).wrapping_add(unit.into()));
-        fields.push((
-            (hash ^ (hash >> 16)) as usize & last_bucket,
-            name,
-            bson(value, schema, nulls)?,
-        ));
+        fields.push((name.to_owned(), bson(value, schema, nulls)?));
     }
-    fields.sort_by_key(|it| it.0);
-    Ok(fields.into_iter().map(|(_, name, value)| (name.to_owned(), value)).collect())
+    sort_as_hash_map(&mut fields);
+    Ok(fields.into_iter().collect())
 }
 
 /// Visits a document, or each document in an array at any depth.

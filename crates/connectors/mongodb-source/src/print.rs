@@ -6,22 +6,18 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_connector::{ByteString, Error};
 use headwater_debezium::modes::iso_timestamp;
-use headwater_formats::Value;
-use headwater_formats::json::JsonCodec;
+use headwater_formats::internal::java::write_float;
+use headwater_formats::json::print::float64;
 use headwater_mongodb::server::malformed;
 use mongodb::bson::oid::ObjectId;
 use mongodb::bson::raw::cstr;
 use mongodb::bson::{RawBsonRef, RawDocument, RawDocumentBuf};
 use std::io::Write;
-use std::sync::LazyLock;
 
 /// The most levels of documents and arrays. A server stores 180, and accepts 200 in a command.
 pub(crate) const DEPTH_MAX: usize = 200;
 /// The last millisecond of the year 9999. Relaxed JSON prints a later date as a number.
 const TEXT_DATE_MAX: i64 = 253_402_300_799_999;
-
-/// It prints a double as Java does.
-static NUMBERS: LazyLock<JsonCodec> = LazyLock::new(JsonCodec::schemaless);
 
 /// A dialect of Extended JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -123,7 +119,7 @@ impl Printer {
                 _ = write!(self.out, "{{\"$numberLong\": \"{number}\"}}");
             }
             (Bson::Int64(number), _) => _ = write!(self.out, "{number}"),
-            (Bson::Double(number), _) => self.double(number)?,
+            (Bson::Double(number), _) => self.double(number),
             (Bson::Decimal128(number), Simplified) => _ = write!(self.out, "\"{number}\""),
             (Bson::Decimal128(number), _) => {
                 _ = write!(self.out, "{{\"$numberDecimal\": \"{number}\"}}");
@@ -166,18 +162,16 @@ impl Printer {
         Ok(())
     }
 
-    fn double(&mut self, number: f64) -> Result<(), Error> {
+    fn double(&mut self, number: f64) {
         let mode = self.style.mode;
         let is_wrapped = mode == Mode::Canonical || (mode != Mode::Strict && !number.is_finite());
         self.put(if is_wrapped { "{\"$numberDouble\": \"" } else { "" });
-        match number {
-            f64::INFINITY => self.put("Infinity"),
-            f64::NEG_INFINITY => self.put("-Infinity"),
-            _ if number.is_nan() => self.put("NaN"),
-            _ => NUMBERS.encode(&Value::Float64(number), &mut self.out)?,
+        if number.is_finite() {
+            float64(number, &mut self.out);
+        } else {
+            write_float(number, &mut self.out);
         }
         self.put(if is_wrapped { "\"}" } else { "" });
-        Ok(())
     }
 
     fn id(&mut self, id: ObjectId) {

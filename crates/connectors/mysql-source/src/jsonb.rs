@@ -6,6 +6,7 @@ use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use headwater_connector::{Error, Json};
 use headwater_debezium::modes::fraction;
+use headwater_formats::internal::java;
 use std::fmt::{Display, Write};
 
 /// MySQL allows 100 levels.
@@ -110,7 +111,7 @@ impl Printer {
 
     /// Debezium writes all digits of a number that Java would give an exponent.
     fn double(&mut self, number: f64) {
-        if number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
+        if java::is_plain(number) {
             return self.put(format_args!("{number:?}"));
         }
         let exact = format!("{number:.1074}");

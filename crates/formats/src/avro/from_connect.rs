@@ -7,9 +7,10 @@ use super::names;
 use super::wire::{Input, Result, deeper, put_decimal};
 use crate::limits::SCHEMA_DEPTH_MAX;
 use crate::{ErrorKind, FormatError, Logical, Schema, SchemaBuilder, Type, Value};
-use headwater_schemas::json::{Json, java_double, write_string};
+use headwater_schemas::json::{Json, write_string};
 use headwater_schemas::limits::TEXT_BYTES_MAX;
 use headwater_schemas::{Import, ParsedSchema, SchemaType};
+use headwater_types::internal::java::double_text;
 use std::collections::BTreeMap;
 
 pub(crate) fn schema_text(schema: &Schema) -> Result<(String, Vec<Import>)> {
@@ -262,8 +263,8 @@ fn default_json(schema: &Schema, value: &Value, depth: usize) -> Result<Json> {
         |schema: &Schema, value| default_json(schema, value, deeper(depth, ErrorKind::Schema)?);
     let latin = |bytes: &[u8]| Json::String(bytes.iter().copied().map(char::from).collect());
     let float = |wide: f64| match wide.is_finite() {
-        true => Json::Number(java_double(wide)),
-        false => Json::String(java_double(wide)),
+        true => Json::Number(double_text(wide)),
+        false => Json::String(double_text(wide)),
     };
     Ok(match (value, schema.key_schema(), schema.value_schema()) {
         (Value::Null, ..) => match schema.default_value().filter(|_| !schema.is_optional()) {

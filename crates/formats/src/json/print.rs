@@ -4,7 +4,9 @@ use super::scan::plain_prefix;
 use crate::Decimal;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use headwater_types::internal::java::{is_plain, write_float};
 use serde_json::ser::{CompactFormatter, Formatter};
+use std::fmt::{Debug, UpperExp};
 use std::io::Write;
 
 // Writing to a vector cannot fail, so the functions here drop the results.
@@ -17,11 +19,12 @@ pub fn boolean(value: bool, out: &mut Vec<u8>) {
     out.extend_from_slice(if value { b"true" } else { b"false" });
 }
 
+/// Most numbers are plain, and `serde_json` prints those much faster than the standard library.
 pub fn float64(number: f64, out: &mut Vec<u8>) {
     if is_plain(number) {
         _ = CompactFormatter.write_f64(out, number);
     } else {
-        scientific(number, out);
+        not_plain(number, out);
     }
 }
 
@@ -29,29 +32,17 @@ pub fn float32(number: f32, out: &mut Vec<u8>) {
     if is_plain(number.into()) {
         _ = CompactFormatter.write_f32(out, number);
     } else {
-        scientific(number, out);
+        not_plain(number, out);
     }
 }
 
-/// Whether Java prints the number without an exponent.
-fn is_plain(number: f64) -> bool {
-    number == 0.0 || (1e-3..1e7).contains(&number.abs())
-}
-
-fn scientific(number: impl std::fmt::UpperExp + Into<f64> + Copy, out: &mut Vec<u8>) {
-    let (wide, start): (f64, _) = (number.into(), out.len());
-    if wide.is_nan() {
-        return string("NaN", out);
-    }
-    if wide.is_infinite() {
-        return string(if wide < 0.0 { "-Infinity" } else { "Infinity" }, out);
-    }
-    _ = write!(out, "{number:E}");
-    // Java prints at least two digits, and takes the nearest two.
-    if !out.iter().skip(start).any(|byte| *byte == b'.') {
-        out.truncate(start);
-        _ = write!(out, "{number:.1E}");
-    }
+/// Jackson quotes the values that JSON lacks.
+fn not_plain(number: impl Debug + UpperExp + Into<f64> + Copy, out: &mut Vec<u8>) {
+    let wide: f64 = number.into();
+    let quote = (!wide.is_finite()).then_some(b'"');
+    out.extend(quote);
+    write_float(number, out);
+    out.extend(quote);
 }
 
 /// Prints as Java's `BigDecimal.toString` does.

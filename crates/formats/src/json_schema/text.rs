@@ -9,6 +9,7 @@ use crate::limits::{JSON_SCHEMA_WALK_DEPTH_MAX, SCHEMA_TEXT_BYTES_MAX};
 use crate::{FormatError, Schema, ShapeId, Type};
 use headwater_schemas::Import;
 use headwater_schemas::json::Json;
+use headwater_types::internal::java::sort_as_hash_map;
 
 /// Confluent's converter keeps the parameters with this prefix to itself.
 const OWN_PARAMETERS: &str = "io.confluent.connect.json";
@@ -169,12 +170,7 @@ impl Writer {
 
 /// Sorts members into the order in which Java's `HashMap` returns them.
 fn in_hash_order(mut members: Members) -> Members {
-    let buckets = (members.len() * 4).div_ceil(3).next_power_of_two().max(16);
-    members.sort_by_cached_key(|(name, _)| {
-        let add = |hash: u32, unit: u16| hash.wrapping_mul(31).wrapping_add(unit.into());
-        let hash = name.encode_utf16().fold(0, add);
-        (hash ^ hash >> 16) as usize % buckets
-    });
+    sort_as_hash_map(&mut members);
     members
 }
 

@@ -4,6 +4,7 @@
 //! and client suites compare them. Start reading at [`ConfigSpec::parse`].
 
 use super::ConfigProblem;
+use headwater_types::internal::java::double_text;
 use std::collections::BTreeSet;
 
 /// The type of a config's value, as DescribeConfigs reports it.
@@ -254,10 +255,10 @@ impl ConfigSpec {
     fn check_double(&self, n: f64) -> Result<(), ConfigProblem> {
         match self.check {
             Check::Ratio(least, _) if n < least => {
-                Err(self.invalid(java_double(n), &format!("Value must be at least {least}")))
+                Err(self.invalid(double_text(n), &format!("Value must be at least {least}")))
             }
             Check::Ratio(_, most) if n > most => {
-                Err(self.invalid(java_double(n), &format!("Value must be no more than {most}")))
+                Err(self.invalid(double_text(n), &format!("Value must be no more than {most}")))
             }
             _ => Ok(()),
         }
@@ -352,7 +353,7 @@ impl Value {
         match self {
             Value::Bool(b) => b.to_string(),
             Value::Int(n) => n.to_string(),
-            Value::Double(n) => java_double(*n),
+            Value::Double(n) => double_text(*n),
             Value::List(parts) => parts.join(","),
             Value::Text(text) => text.clone(),
         }
@@ -382,26 +383,6 @@ fn parse_double(text: &str) -> Option<f64> {
         return None;
     }
     text.parse().ok()
-}
-
-/// A fraction as Java prints it: at least one digit after the point, and an exponent from ten
-/// million on and below a thousandth.
-fn java_double(n: f64) -> String {
-    let size = n.abs();
-    if n.is_nan() {
-        return "NaN".to_owned();
-    }
-    if n.is_infinite() {
-        return if n > 0.0 { "Infinity" } else { "-Infinity" }.to_owned();
-    }
-    if n == 0.0 || (1e-3..1e7).contains(&size) {
-        return format!("{n:?}");
-    }
-    let scientific = format!("{n:E}");
-    match scientific.split_once('E') {
-        Some((digits, exponent)) if !digits.contains('.') => format!("{digits}.0E{exponent}"),
-        _ => scientific,
-    }
 }
 
 fn is_share_offset_reset(text: &str) -> bool {

@@ -3,6 +3,7 @@
 use headwater_metadata::command::NewTopic;
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
 use headwater_metadata::image::Image;
+use headwater_types::internal::java;
 use headwater_types::{BrokerId, PartitionIndex};
 
 pub use headwater_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
@@ -32,12 +33,7 @@ pub(crate) fn partition_in(image: &Image, topic: &str, key: &str) -> i32 {
 pub(crate) fn partition_of(key: &str, partitions: usize) -> i32 {
     let partitions = i32::try_from(partitions).unwrap_or(i32::MAX).max(1);
     // The one number without a positive counterpart counts as 0.
-    java_hash(key).checked_abs().unwrap_or(0) % partitions
-}
-
-/// Java's `String.hashCode`: over UTF-16 units, wrapping.
-fn java_hash(text: &str) -> i32 {
-    text.encode_utf16().fold(0i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)))
+    java::hash(key).checked_abs().unwrap_or(0) % partitions
 }
 
 /// The topic of a coordinator as the settings want it; `None` for another name. It has no more replicas than the cluster
@@ -101,15 +97,7 @@ mod tests {
         }
         assert_eq!(partition_of("", 50), 0);
         assert_eq!(partition_of("anything", 1), 0);
-    }
-
-    #[test]
-    fn hashes_are_javas() {
-        // "polygenelubricants".hashCode() is Integer.MIN_VALUE.
-        assert_eq!(java_hash("polygenelubricants"), i32::MIN);
+        // Its hash is Integer.MIN_VALUE.
         assert_eq!(partition_of("polygenelubricants", 50), 0);
-        assert_eq!(java_hash("billing"), -109_829_509);
-        // A letter beyond 16 bits counts as two.
-        assert_eq!(java_hash("\u{1f600}"), 0xd83d * 31 + 0xde00);
     }
 }

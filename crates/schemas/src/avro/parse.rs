@@ -8,8 +8,9 @@ use std::mem::take;
 
 use super::model::{Field, Kind, Name, Named, Node, NodeId, Properties, Types};
 use crate::InvalidSchema;
-use crate::json::{Floats, Json, java_double};
+use crate::json::{Floats, Json};
 use crate::limits::AVRO_NAME_BYTES_MAX;
+use headwater_types::internal::java::double_text;
 
 const TYPE_KEYS: &[&str] = &[
     "doc",
@@ -263,7 +264,7 @@ fn float_default(text: &str) -> Result<Json, String> {
     let digits =
         if is_word { text } else { text.strip_suffix(['f', 'F', 'd', 'D']).unwrap_or(text) };
     match digits.parse::<f64>() {
-        Ok(number) if number.is_finite() => Ok(Json::Number(java_double(number))),
+        Ok(number) if number.is_finite() => Ok(Json::Number(double_text(number))),
         Ok(number) if number.is_nan() && is_word => Ok(Json::String("NaN".into())),
         Ok(number) if is_word || digits.contains(|character: char| character.is_ascii_digit()) => {
             Ok(Json::String(if number < 0.0 { "-Infinity" } else { "Infinity" }.into()))

@@ -6,7 +6,8 @@
 use std::collections::BTreeSet;
 
 use super::model::{Field, Kind, Name, Named, Node, NodeId, Properties, Types};
-use crate::json::{Floats, Json, java_double, write_string};
+use crate::json::{Floats, Json, write_string};
+use headwater_types::internal::java::double_text;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Style {
@@ -181,7 +182,7 @@ impl<'a> Printer<'a> {
             _ => None,
         };
         if let Some(number) = number {
-            *value = Json::Number(java_double(number));
+            *value = Json::Number(double_text(number));
         }
     }
 

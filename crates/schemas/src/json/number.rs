@@ -1,5 +1,7 @@
 //! Prints numbers as Java does.
 
+use headwater_types::internal::java::double_text;
+
 use super::Floats;
 
 pub(super) fn is_integer(text: &str) -> bool {
@@ -12,25 +14,13 @@ pub(super) fn write(text: &str, floats: Floats, out: &mut String) {
         _ if text == "-0" => Some("0".to_owned()),
         _ if is_integer(text) => None,
         Floats::Decimal => java_decimal(text),
-        Floats::Double => text.parse().ok().map(|value: f64| match java_double(value) {
+        Floats::Double => text.parse().ok().map(|value: f64| match double_text(value) {
             finite if value.is_finite() => finite,
             // Jackson quotes the values that JSON lacks.
             name => format!("\"{name}\""),
         }),
     };
     out.push_str(converted.as_deref().unwrap_or(text));
-}
-
-/// The text of Java's `Double.toString`.
-pub fn java_double(value: f64) -> String {
-    if value.is_infinite() {
-        return if value < 0.0 { "-Infinity" } else { "Infinity" }.to_owned();
-    }
-    if value.is_nan() || value == 0.0 || (1e-3..1e7).contains(&value.abs()) {
-        return format!("{value:?}");
-    }
-    let shortest = format!("{value:E}");
-    if shortest.contains('.') { shortest } else { format!("{value:.1E}") }
 }
 
 /// The text of Java's `new BigDecimal(text).toString()`. `None` means that the exponent is too big.

@@ -130,5 +130,5 @@ pub(crate) fn from_f64(number: f64) -> Outcome {
     if !number.is_finite() {
         return Err("a decimal cannot hold NaN or infinity".into());
     }
-    Ok(crate::double_text(number).parse()?)
+    Ok(headwater_formats::internal::java::double_text(number).parse()?)
 }

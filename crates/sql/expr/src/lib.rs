@@ -67,4 +67,4 @@ pub use scalar::TimePattern;
 #[doc(hidden)]
 pub use table::{BoundTable, bind_table};
 #[doc(hidden)]
-pub use text::{double_text, to_text};
+pub use text::to_text;

@@ -3,6 +3,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use headwater_formats::Value;
+use headwater_formats::internal::java::double_text;
 use headwater_sql_syntax::SqlType;
 
 use crate::clock::{self, DAY_MS};
@@ -36,16 +37,4 @@ pub fn to_text(value: &Value, ty: &SqlType) -> String {
         }
         (other, _) => other.as_i64().map_or_else(|| "null".to_owned(), |whole| whole.to_string()),
     }
-}
-
-/// The text that Java's `Double.toString` gives, such as `12.0` and `1.5E-7`.
-pub fn double_text(number: f64) -> String {
-    if number.is_infinite() {
-        return if number > 0.0 { "Infinity" } else { "-Infinity" }.to_owned();
-    }
-    if number.is_nan() || number == 0.0 || (1e-3..1e7).contains(&number.abs()) {
-        return format!("{number:?}");
-    }
-    let shortest = format!("{number:E}");
-    if shortest.contains('.') { shortest } else { format!("{number:.1E}") }
 }
