@@ -2,12 +2,13 @@
 
 use crate::call::write;
 use crate::caller::Caller;
-use crate::format::{BASE64, Format, compact};
+use crate::format::{BASE64, Format};
 use crate::refusal::code;
 use base64::Engine;
 use bytes::Bytes;
 use headwater_consumer::Record;
 use headwater_registry_client::formats::framing::SchemaId;
+use headwater_registry_client::formats::json::append_compact;
 use headwater_registry_client::{Part, RecordReader, RegistryClient, RegistryError};
 use serde_json::value::RawValue;
 
@@ -59,7 +60,7 @@ impl Decoders {
         match format {
             Format::Json => {
                 let json = serde_json::from_slice::<&RawValue>(bytes);
-                compact(json.map_err(|error| unfit(&error))?.get(), out);
+                append_compact(json.map_err(|error| unfit(&error))?.get(), out);
             }
             Format::String => write(str::from_utf8(bytes).map_err(|error| unfit(&error))?, out),
             _ => append_base64(bytes, out),

@@ -1,7 +1,7 @@
 //! Turns the JSON of a key or a value into the bytes of a record, with the help of the registry.
 
 use crate::caller::Caller;
-use crate::format::{BASE64, Format, compact};
+use crate::format::{BASE64, Format};
 use crate::limits::{ENCODER_AGE_MAX, ENCODER_BYTES_MAX, ENCODERS_MAX, SCHEMA_DATA_BYTES_MAX};
 use crate::refusal::{Outcome, Refusal, code};
 use crate::server::Shared;
@@ -9,6 +9,7 @@ use base64::Engine;
 use headwater_http::Principal;
 use headwater_http::internal::{Operation, Resource};
 use headwater_registry_client::formats::framing::SchemaId;
+use headwater_registry_client::formats::json::append_compact;
 use headwater_registry_client::{
     Definition, Deleted, Part, RecordWriter, RegistryClient, RegistryError, Version,
 };
@@ -72,7 +73,8 @@ impl Encoder {
             }
             (None, Format::Binary) => decode_base64(&string(json)?, out)?,
             (None, Format::String) => out.extend_from_slice(string(json)?.as_bytes()),
-            (None, _) => compact(json, out),
+            // Equal keys then have equal bytes, as with Confluent's proxy.
+            (None, _) => append_compact(json, out),
         }
         Ok(())
     }

@@ -73,18 +73,3 @@ impl<'de> Deserialize<'de> for Format {
         })
     }
 }
-
-/// Appends valid JSON without the white space between its tokens. Numbers keep their digits.
-///
-/// Equal keys then have equal bytes, as with Confluent's proxy, and a value fits on one line.
-pub(crate) fn compact(json: &str, out: &mut Vec<u8>) {
-    let (mut is_in_string, mut is_escaped) = (false, false);
-    out.reserve(json.len());
-    out.extend(json.bytes().filter(|byte| {
-        if *byte == b'"' && !is_escaped {
-            is_in_string = !is_in_string;
-        }
-        is_escaped = *byte == b'\\' && !is_escaped;
-        is_in_string || *byte > b' '
-    }));
-}

@@ -46,7 +46,7 @@ impl Json {
     /// # Errors
     /// The text is not one JSON value, or it exceeds a limit. The error names line and column.
     pub fn parse(text: &str) -> Result<Self, InvalidSchema> {
-        parse::Parser::strict(text).document()
+        parse::document::<false>(text)
     }
 
     /// Parses JSON that may hold `//` and `/* */` comments.
@@ -54,7 +54,7 @@ impl Json {
     /// # Errors
     /// As [`parse`](Self::parse).
     pub fn parse_with_comments(text: &str) -> Result<Self, InvalidSchema> {
-        parse::Parser::with_comments(text).document()
+        parse::document::<true>(text)
     }
 
     /// The member with this key, if this is an object. The search is linear.

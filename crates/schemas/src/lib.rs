@@ -33,6 +33,10 @@ pub mod avro;
 mod difference;
 mod error;
 #[doc(hidden)]
+pub mod internal {
+    pub mod scan;
+}
+#[doc(hidden)]
 pub mod json;
 #[cfg(feature = "json-schema")]
 pub mod json_schema;

@@ -37,7 +37,7 @@ use crate::{FormatError, Schema, Value};
 use bytes::Bytes;
 use bytestring::ByteString;
 use plan::{Dialect, Plan};
-use scan::Scanner;
+use scan::StrictScanner;
 use std::sync::OnceLock;
 
 /// The settings of Java's `JsonConverter`. The defaults are Java's.
@@ -164,14 +164,16 @@ fn utf8(json: &Bytes) -> Result<ByteString, FormatError> {
 #[doc(hidden)]
 pub fn compact(json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
     let text = std::str::from_utf8(json).map_err(|error| scan::not_utf8(&error))?;
-    let mut scanner = Scanner::strict(text);
+    let mut scanner = StrictScanner::new(text);
     let value = scanner.skip(0)?;
     scanner.end()?;
-    let (mut quoted, mut escaped) = (false, false);
-    out.extend(value.bytes().filter(|byte| {
-        quoted ^= *byte == b'"' && !escaped;
-        escaped = *byte == b'\\' && !escaped;
-        quoted || !byte.is_ascii_whitespace()
-    }));
+    append_compact(value, out);
     Ok(())
+}
+
+/// As [`compact`], for JSON that is known to be valid.
+#[doc(hidden)]
+pub fn append_compact(json: &str, out: &mut Vec<u8>) {
+    out.reserve(json.len());
+    scan::without_space(json).for_each(|piece| out.extend_from_slice(piece.as_bytes()));
 }

@@ -1,6 +1,5 @@
 //! Prints JSON's scalars with the bytes that Jackson prints.
 
-use super::scan::plain_prefix;
 use crate::Decimal;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -70,7 +69,7 @@ pub fn base64(bytes: &[u8], out: &mut Vec<u8>) {
 pub fn string(mut text: &str, out: &mut Vec<u8>) {
     out.reserve(text.len() + 2);
     out.push(b'"');
-    while let Some((plain, rest)) = text.split_at_checked(plain_prefix(text.as_bytes(), true)) {
+    while let Some((plain, rest)) = text.split_at_checked(plain_prefix(text.as_bytes())) {
         out.extend_from_slice(plain.as_bytes());
         let mut characters = rest.chars();
         match characters.next() {
@@ -91,4 +90,13 @@ pub fn string(mut text: &str, out: &mut Vec<u8>) {
         text = characters.as_str();
     }
     out.push(b'"');
+}
+
+/// The count of bytes before the first character that needs an escape.
+fn plain_prefix(bytes: &[u8]) -> usize {
+    let special = |byte: &u8| (*byte < 0x20) | (*byte == b'"') | (*byte == b'\\') | (*byte >= 0xf0);
+    // The compiler tests a whole chunk at once, because the fold has no branch.
+    let plain = |chunk: &&[u8; 16]| !chunk.iter().fold(false, |found, byte| found | special(byte));
+    let start = bytes.as_chunks().0.iter().take_while(plain).count() * 16;
+    start + bytes.iter().skip(start).take_while(|byte| !special(byte)).count()
 }

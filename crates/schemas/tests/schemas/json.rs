@@ -1,5 +1,6 @@
 //! The JSON tree reads and prints as Jackson does.
 
+use headwater_schemas::internal::scan::{parts, without_space};
 use headwater_schemas::json::{Floats, Json};
 use headwater_schemas::limits::{JSON_DEPTH_MAX, JSON_NUMBER_BYTES_MAX};
 use proptest::prelude::*;
@@ -71,6 +72,22 @@ fn depth_and_numbers_are_bounded() {
     }
     assert!(Json::parse(&"1".repeat(JSON_NUMBER_BYTES_MAX)).is_ok());
     assert!(Json::parse(&"1".repeat(JSON_NUMBER_BYTES_MAX + 1)).is_err());
+}
+
+#[test]
+fn a_schema_has_no_byte_order_mark_and_no_leading_zero() {
+    assert!(Json::parse("\u{feff}1").is_err() && Json::parse("01").is_err());
+}
+
+#[test]
+fn valid_json_is_split_only_outside_its_strings() {
+    let json = r#"{ "a, \" ]": [1, {"b": 2}], "\\" : "" }"#;
+    assert_eq!(
+        Vec::from_iter(parts(json)),
+        [r#""a, \" ]""#, r#"[1, {"b": 2}]"#, r#""\\""#, r#""""#]
+    );
+    assert_eq!(String::from_iter(without_space(json)), r#"{"a, \" ]":[1,{"b":2}],"\\":""}"#);
+    assert_eq!(parts("[ ]").chain(parts(r#""[1]""#)).count(), 0);
 }
 
 proptest! {

@@ -10,6 +10,7 @@ use super::{Result, append, array_of, count};
 use crate::{Args, Category, Functions, Scalar, check_bytes, to_text};
 use base64::Engine;
 use headwater_formats::internal::java::double_text;
+use headwater_formats::json::scan;
 use headwater_formats::{Decimal, Value};
 use headwater_sql_syntax::SqlType;
 use serde_json::value::RawValue;
@@ -96,26 +97,11 @@ impl<'a> Json<'a> {
 
     /// The items of an array, or the keys and values of an object in turns.
     fn parts(self) -> impl Iterator<Item = Self> {
-        let (mut depth, mut start) = (0_usize, 1);
-        outside_strings(self.0).filter_map(move |(at, byte)| {
-            match byte {
-                b'[' | b'{' => depth += 1,
-                b']' | b'}' => depth = depth.saturating_sub(1),
-                _ => {}
-            }
-            if depth > 0 && !(depth == 1 && matches!(byte, b',' | b':')) {
-                return None;
-            }
-            let part = self.0.get(std::mem::replace(&mut start, at + 1)..at)?.trim_ascii();
-            (!part.is_empty()).then_some(Self(part))
-        })
+        scan::parts(self.0).map(Self)
     }
 
     fn compact(self) -> String {
-        let spaces = outside_strings(self.0).filter(|(_, byte)| byte.is_ascii_whitespace());
-        let mut start = 0;
-        let ends = spaces.map(|(at, _)| at).chain([self.0.len()]);
-        ends.filter_map(|end| self.0.get(std::mem::replace(&mut start, end + 1)..end)).collect()
+        scan::without_space(self.0).collect()
     }
 
     /// The content of a string, or the JSON of any other value.
@@ -146,20 +132,6 @@ impl<'a> Json<'a> {
             _ => value.as_i64().is_some_and(|number| self.0.parse() == Ok(number)),
         }
     }
-}
-
-/// The bytes that are no part of a string, with their positions.
-fn outside_strings(json: &str) -> impl Iterator<Item = (usize, u8)> {
-    let (mut in_string, mut is_escaped) = (false, false);
-    json.bytes().enumerate().filter(move |&(_, byte)| {
-        let was_escaped = std::mem::take(&mut is_escaped);
-        match byte {
-            b'"' if !was_escaped => in_string = !in_string,
-            b'\\' if !was_escaped => is_escaped = true,
-            _ => return !in_string,
-        }
-        false
-    })
 }
 
 fn invalid(error: serde_json::Error) -> String {

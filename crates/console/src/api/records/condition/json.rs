@@ -1,7 +1,7 @@
 //! Finds the fields of a condition in JSON, and reads them as values of SQL. Numbers keep their digits.
 
 use super::object::Member;
-use headwater_formats::json::scan::Scanner;
+use headwater_formats::json::scan::{Scanner, parts};
 use headwater_formats::{FormatError, Logical, Schema, Type, Value};
 use headwater_sql_expr::cast;
 use headwater_sql_syntax::SqlType;
@@ -40,36 +40,12 @@ fn unquote(json: &str) -> Result<Cow<'_, str>, FormatError> {
 
 /// The keys and the texts of an object's members, or the items of an array with empty keys. The JSON must be valid.
 fn members(json: &str) -> impl Iterator<Item = Result<(Cow<'_, str>, &str), FormatError>> {
-    let mut rest = json.strip_prefix(['{', '[']).unwrap_or_default();
-    let mut next = move || {
-        let (piece, behind) = rest.split_at_checked(piece_bytes(rest.as_bytes()))?;
-        rest = behind.get(1..).unwrap_or_default();
-        Some(piece.trim_ascii()).filter(|piece| !piece.is_empty())
-    };
+    let mut parts = parts(json);
     std::iter::from_fn(move || {
-        let key = if json.starts_with('{') { unquote(next()?) } else { Ok("".into()) };
-        let text = next()?;
+        let key = if json.starts_with('{') { unquote(parts.next()?) } else { Ok("".into()) };
+        let text = parts.next()?;
         Some(key.map(|key| (key, text)))
     })
-}
-
-/// The bytes before the colon, comma or bracket that ends a key or a value. It checks nothing, because the decoder has.
-fn piece_bytes(json: &[u8]) -> usize {
-    let (mut bytes, mut depth) = (json.iter(), 0_usize);
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'"' => {
-                while bytes.find(|it| matches!(it, b'"' | b'\\')) == Some(&b'\\') {
-                    bytes.next();
-                }
-            }
-            b'{' | b'[' => depth += 1,
-            b'}' | b']' | b',' | b':' if depth == 0 => return json.len() - bytes.len() - 1,
-            b'}' | b']' => depth -= 1,
-            _ => {}
-        }
-    }
-    json.len()
 }
 
 /// The text at a path. Null counts as missing.
