@@ -8,6 +8,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 
 type Outcome<T> = Result<T, RegistryError>;
 
@@ -76,6 +77,38 @@ impl RegistryClient {
     /// The schema with this GUID.
     pub async fn by_guid(&self, guid: &str) -> Outcome<Definition> {
         self.get(&format!("/schemas/guids/{}", encoded(guid))).await
+    }
+
+    /// The subjects that have a version with this id, in alphabetical order.
+    pub async fn subjects_of(&self, id: i32, deleted: Deleted) -> Outcome<Vec<String>> {
+        #[derive(Deserialize)]
+        struct Holder {
+            subject: String,
+        }
+        // Karapace has this call, and may lack `/schemas/ids/ID/subjects`.
+        let path = format!("/schemas/ids/{id}/versions{}", query(deleted));
+        let holders: Vec<Holder> = self.get(&path).await?;
+        let subjects: BTreeSet<_> = holders.into_iter().map(|holder| holder.subject).collect();
+        Ok(subjects.into_iter().collect())
+    }
+
+    /// The first of `subjects` that has a version with this GUID. The API lists no subjects for a GUID.
+    #[doc(hidden)]
+    pub async fn subject_with_guid(
+        &self,
+        guid: &str,
+        subjects: Vec<String>,
+    ) -> Outcome<Option<String>> {
+        for subject in subjects {
+            for number in self.versions(&subject, Deleted::Included).await?.into_iter().rev() {
+                let found =
+                    self.version(&subject, Version::Number(number), Deleted::Included).await?;
+                if found.guid.as_deref() == Some(guid) {
+                    return Ok(Some(subject));
+                }
+            }
+        }
+        Ok(None)
     }
 
     /// Makes the schema the subject's next version, unless the subject has it. Returns its id.

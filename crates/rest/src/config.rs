@@ -69,8 +69,6 @@ pub struct RestConfig {
     pub(crate) lingers: bool,
     pub(crate) consumer: (Security, ConsumerConfig),
     pub(crate) registry: Option<RegistryClient>,
-    /// The settings of `registry`, without their prefix.
-    registry_settings: Properties,
     pub(crate) registers_schemas: bool,
     pub(crate) key_strategy: Strategy,
     pub(crate) value_strategy: Strategy,
@@ -139,7 +137,6 @@ impl RestConfig {
             key_strategy: registry.strategy("key.subject.name.strategy")?,
             value_strategy: registry.strategy("value.subject.name.strategy")?,
             registry: None,
-            registry_settings: Properties::new(),
             instance_timeout: Duration::from_millis(instance_timeout),
             instances_max,
             readers_max: given.parsed("stream.readers.max", READERS_MAX)?.into(),
@@ -149,8 +146,9 @@ impl RestConfig {
         };
         if let Some(url) = registry.text("url") {
             registry.0.insert("url".to_owned(), url);
-            config.registry_settings = registry.0;
-            config.registry = Some(config.registry_below("")?);
+            let named = registry.0.iter().map(|(name, value)| (format!("{REGISTRY}{name}"), value));
+            let client = RegistryClient::from_properties(named);
+            config.registry = Some(client.map_err(about("schema.registry.*"))?);
         }
         let settings = &mut config.consumer.1.settings;
         settings.prefetch_bytes = usize::try_from(settings.fetch_max_bytes).unwrap_or_default();
@@ -158,18 +156,6 @@ impl RestConfig {
             tracing::warn!(name, "the REST proxy does not know this setting");
         }
         Ok(config)
-    }
-
-    /// A client of the registry whose calls all begin with `path`.
-    pub(crate) fn registry_below(&self, path: &str) -> Result<RegistryClient, ConfigError> {
-        let below = |urls: &str| {
-            let urls = urls.split(',').map(str::trim).filter(|url| !url.is_empty());
-            urls.map(|url| [url.trim_end_matches('/'), path].concat()).collect::<Vec<_>>().join(",")
-        };
-        let named = self.registry_settings.iter().map(|(name, value)| {
-            (format!("{REGISTRY}{name}"), if name == "url" { below(value) } else { value.clone() })
-        });
-        RegistryClient::from_properties(named).map_err(about("schema.registry.*"))
     }
 }
 

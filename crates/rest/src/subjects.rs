@@ -7,8 +7,8 @@ use crate::caller::Caller;
 use crate::limits::SCHEMAS_MAX;
 use crate::refusal::{Outcome, Refusal, code};
 use headwater_http::internal::{AUTHORIZATION_ENABLED, Operation, Resource, topic_of_subject};
+use headwater_registry_client::Deleted;
 use headwater_registry_client::formats::framing::SchemaId;
-use headwater_registry_client::{Deleted, RegistryClient, Version};
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -89,35 +89,13 @@ impl Caller {
 
     async fn find_subjects(&self, id: SchemaId, topic: &str) -> Outcome<Subjects> {
         let registry = self.shared.registry()?;
-        let SchemaId::Id(id) = id else {
-            let found = self.subject_with_guid(registry, &id.to_string(), topic).await?;
-            return Ok(found.into_iter().collect());
-        };
-        // The client has no call for `/schemas/ids/ID/subjects`, which answers as `/subjects` does.
-        let below = self.shared.config.registry_below(&format!("/schemas/ids/{id}"));
-        let below = below.map_err(|error| Refusal::new(code::REGISTRY, error))?;
-        Ok(below.subjects("", Deleted::Included).await?.into_iter().collect())
-    }
-
-    /// The registry lists no subjects for a GUID. So this searches those of the caller, beginning with the topic's own.
-    async fn subject_with_guid(
-        &self,
-        registry: &RegistryClient,
-        guid: &str,
-        topic: &str,
-    ) -> Outcome<Option<String>> {
+        if let SchemaId::Id(id) = id {
+            return Ok(registry.subjects_of(id, Deleted::Included).await?.into_iter().collect());
+        }
+        // The search begins with the topic's own subjects.
         let mut subjects = registry.subjects("", Deleted::Included).await?;
         subjects.retain(|subject| self.may_describe_subject(subject));
         subjects.sort_by_key(|subject| topic_of_subject(subject) != topic);
-        for subject in subjects {
-            for number in registry.versions(&subject, Deleted::Included).await?.into_iter().rev() {
-                let version = Version::Number(number);
-                let found = registry.version(&subject, version, Deleted::Included).await?;
-                if found.guid.as_deref() == Some(guid) {
-                    return Ok(Some(found.subject));
-                }
-            }
-        }
-        Ok(None)
+        Ok(registry.subject_with_guid(&id.to_string(), subjects).await?.into_iter().collect())
     }
 }

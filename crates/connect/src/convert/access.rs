@@ -7,7 +7,7 @@ use crate::task::{Guard, Requirement};
 use headwater_connector::Error;
 use headwater_formats::framing::SchemaId;
 use headwater_http::internal::topic_of_subject;
-use headwater_registry_client::{Deleted, RegistryClient, RegistryError, Version};
+use headwater_registry_client::{Deleted, RegistryClient, RegistryError};
 
 /// Succeeds if a subject that the author may read has the schema. The subjects of `topic` are searched first.
 pub(super) async fn need_schema(
@@ -34,26 +34,17 @@ pub(super) async fn need_schema(
     }
 }
 
-/// It compares the texts, because another context may have the same id for another schema.
+/// The first of `subjects` that has the schema.
 async fn find(
     client: &RegistryClient,
     id: SchemaId,
     subjects: Vec<String>,
 ) -> Result<Option<String>, RegistryError> {
-    let wanted = match id {
-        SchemaId::Id(number) => client.by_id(number).await?,
-        guid => client.by_guid(&guid.to_string()).await?,
+    let SchemaId::Id(id) = id else {
+        return client.subject_with_guid(&id.to_string(), subjects).await;
     };
-    for subject in subjects {
-        for number in client.versions(&subject, Deleted::Included).await?.into_iter().rev() {
-            let found =
-                client.version(&subject, Version::Number(number), Deleted::Included).await?;
-            if found.definition.schema == wanted.schema {
-                return Ok(Some(subject));
-            }
-        }
-    }
-    Ok(None)
+    let holders = client.subjects_of(id, Deleted::Included).await?;
+    Ok(subjects.into_iter().find(|subject| holders.binary_search(subject).is_ok()))
 }
 
 /// A missing permission never blames the record, so no record is skipped. The guard fails the task.

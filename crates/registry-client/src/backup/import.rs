@@ -6,7 +6,7 @@
 use super::{Backup, Rules, Saved};
 use crate::client::RegistryClient;
 use crate::error::{RegistryError, found};
-use crate::model::{Definition, Deletion, Mode, Registered, context_of};
+use crate::model::{Definition, Deleted, Deletion, Mode, Registered, context_of};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -164,7 +164,7 @@ impl RegistryClient {
         if !context.is_empty() {
             return Ok(true);
         }
-        match self.get::<Vec<String>>(&format!("/schemas/ids/{id}/subjects?deleted=true")).await {
+        match self.subjects_of(id, Deleted::Included).await {
             Ok(subjects) => {
                 Ok(subjects.is_empty() || subjects.iter().any(|name| context_of(name).is_empty()))
             }

@@ -9,7 +9,7 @@ use crate::refusal::{Outcome, Refusal};
 use crate::session::Session;
 use crate::shared::Shared;
 use headwater_http::internal::{Operation, Resource};
-use headwater_registry_client::{Deleted, RegistryClient, RegistryError};
+use headwater_registry_client::Deleted;
 use headwater_sql_formats::Part;
 use headwater_sql_plan::{Catalog, Decision, Source, topics_named};
 use headwater_sql_syntax::{Create, CreateAs, Name, Property, Query, SqlError, Statement};
@@ -118,34 +118,17 @@ pub(crate) async fn check_schema_id(shared: &Shared, caller: &Caller, id: i32) -
     else {
         return Ok(());
     };
-    let found = timeout(SERVICE_TIME_MAX, may_describe(registry, caller, id)).await;
+    let found = timeout(SERVICE_TIME_MAX, registry.subjects_of(id, Deleted::Hidden)).await;
+    let may_describe =
+        |subject: &String| caller.allows(Operation::Describe, Resource::Subject(subject));
     match found.map_err(|_| Refusal::unavailable("the registry does not answer in time"))? {
-        Ok(true) => Ok(()),
+        Ok(subjects) if subjects.iter().any(may_describe) => Ok(()),
         Err(error) if error.is_not_found() => Ok(()),
         Err(error) => Err(Refusal::unavailable(error)),
         // The denial must not name the subjects of the schema.
-        Ok(false) => caller.need(Operation::Alter, Resource::Cluster).map_err(|denial| {
+        Ok(_) => caller.need(Operation::Alter, Resource::Cluster).map_err(|denial| {
             let reason = format!("you may DESCRIBE no subject that has the schema {id}");
             Refusal::new(denial.code, format_args!("{reason}, and {denial}"))
         }),
     }
-}
-
-async fn may_describe(
-    registry: &RegistryClient,
-    caller: &Caller,
-    id: i32,
-) -> Result<bool, RegistryError> {
-    let schema = registry.by_id(id).await?;
-    for subject in &registry.subjects("", Deleted::Hidden).await? {
-        if !caller.allows(Operation::Describe, Resource::Subject(subject)) {
-            continue;
-        }
-        match registry.lookup(subject, &schema).await {
-            Ok(_) => return Ok(true),
-            Err(error) if error.is_retriable() => return Err(error),
-            Err(_) => {}
-        }
-    }
-    Ok(false)
 }
