@@ -1,9 +1,20 @@
-//! Java's regular expressions, as users write them in a connector's config.
+//! Java's regular expressions, as users write them in a connector's config or in a signal.
+//!
+//! The worker, the transforms and all connectors compile such expressions only here.
 
 use fancy_regex::{Regex, RegexBuilder};
 
 /// The steps back that one match may take. Only look-around and back references need any.
 const BACKTRACKING_STEPS_MAX: usize = 1_000_000;
+/// The memory for the automata of an expression, and the amount that each may have beyond its share.
+const AUTOMATA_BYTES_MAX: usize = 10 << 20;
+const AUTOMATON_BYTES_BASE: usize = 64 << 10;
+/// The memory for the cache of one automaton.
+const CACHE_BYTES_MAX: usize = 2 << 20;
+/// The instructions of an expression that backtracks.
+const INSTRUCTIONS_MAX: usize = 100_000;
+
+const WORD: &str = "[0-9A-Za-z_]";
 
 /// A compiled expression. As in Java, `\w`, `\d`, `\s` and `(?i)` know only ASCII.
 #[derive(Clone, Debug)]
@@ -17,28 +28,25 @@ impl Pattern {
     /// Matches anywhere in a text, as `Matcher.find` does.
     pub fn anywhere(pattern: &str) -> Result<Self, String> {
         let (pattern, difference) = translate(pattern)?;
-        let built = RegexBuilder::new(&pattern).backtrack_limit(BACKTRACKING_STEPS_MAX).build();
-        let regex = built.map_err(|error| format!("it is not a regular expression: {error}"))?;
-        Ok(Self { regex, difference })
+        Ok(Self { regex: compile(&pattern, 1)?, difference })
     }
 
     /// Matches a whole text, as `Matcher.matches` does.
     pub fn whole(pattern: &str) -> Result<Self, String> {
-        Self::anchored("", pattern)
+        Self::whole_among(1, "", pattern)
     }
 
     /// Matches a whole text in any case, as Debezium's include lists do.
     pub fn whole_in_any_case(pattern: &str) -> Result<Self, String> {
-        Self::anchored("is", pattern)
+        Self::whole_among(1, "is", pattern)
     }
 
-    fn anchored(flags: &str, pattern: &str) -> Result<Self, String> {
+    /// Matches a whole text with `flags` such as `is`. It shares the limits with `count` expressions in all.
+    pub fn whole_among(count: usize, flags: &str, pattern: &str) -> Result<Self, String> {
+        let (pattern, difference) = translate(pattern)?;
         // It must be valid alone too, or a stray bracket could close the group around it.
-        let Self { regex, difference } = Self::anywhere(pattern)?;
-        let anchored = format!(r"\A(?{flags}:{regex})\z");
-        let built = RegexBuilder::new(&anchored).backtrack_limit(BACKTRACKING_STEPS_MAX).build();
-        let regex = built.map_err(|error| format!("it is not a regular expression: {error}"))?;
-        Ok(Self { regex, difference })
+        compile(&pattern, count)?;
+        Ok(Self { regex: compile(&format!(r"\A(?{flags}:{pattern})\z"), count)?, difference })
     }
 
     /// Rejects the constructs that work here, but mean something else in Java.
@@ -69,6 +77,24 @@ impl Pattern {
     }
 }
 
+fn compile(pattern: &str, count: usize) -> Result<Regex, String> {
+    let count = count.max(1);
+    let build = |instructions: usize, automata: usize| {
+        let bytes = AUTOMATON_BYTES_BASE + AUTOMATA_BYTES_MAX / count / automata;
+        RegexBuilder::new(pattern)
+            .backtrack_limit(BACKTRACKING_STEPS_MAX / count)
+            .max_prog_size(instructions)
+            .delegate_size_limit(bytes)
+            .delegate_dfa_size_limit(bytes.min(CACHE_BYTES_MAX))
+            .build()
+    };
+    // Most expressions are one automaton without instructions. One that backtracks has many automata, and only counts
+    // such as `{9}` make them large.
+    let built =
+        build(0, 1).or_else(|_| build(INSTRUCTIONS_MAX, pattern.matches('{').count().max(1)));
+    built.map_err(|error| format!("it is not a regular expression: {error}"))
+}
+
 fn unsupported(what: &str) -> String {
     format!("the regular expression has {what}, which is not supported")
 }
@@ -76,7 +102,7 @@ fn unsupported(what: &str) -> String {
 /// Rewrites Java's syntax into the engine's, and names a construct that the two read differently.
 fn translate(pattern: &str) -> Result<(String, Option<&'static str>), String> {
     let (mut out, mut rest, mut difference) = (String::new(), pattern, None);
-    let mut class_depth = 0_usize;
+    let (mut class_depth, mut is_unicode) = (0_usize, false);
     while let Some(next) = rest.chars().next() {
         rest = rest.strip_prefix(next).unwrap_or_default();
         match next {
@@ -90,12 +116,19 @@ fn translate(pattern: &str) -> Result<(String, Option<&'static str>), String> {
                         out += &fancy_regex::escape(quoted);
                         rest = after;
                     }
-                    'w' => out += "[0-9A-Za-z_]",
+                    'w' => out += WORD,
                     'W' => out += "[^0-9A-Za-z_]",
                     'd' => out += "[0-9]",
                     'D' => out += "[^0-9]",
                     's' => out += r"[ \t-\r]",
                     'S' => out += r"[^ \t-\r]",
+                    'b' if class_depth == 0 => {
+                        out += &format!("(?:(?<={WORD})(?!{WORD})|(?<!{WORD})(?={WORD}))")
+                    }
+                    'B' if class_depth == 0 => {
+                        out += &format!("(?:(?<={WORD})(?={WORD})|(?<!{WORD})(?!{WORD}))")
+                    }
+                    'p' | 'P' if is_unicode => out.extend(['\\', escaped]),
                     '<' | '>' => out.push(escaped),
                     'v' => (out, difference) = (out + r"\v", Some(r"\v")),
                     'p' | 'P' | 'h' | 'H' | 'g' | 'G' | 'K' | 'N' | 'O' | '0' => {
@@ -116,13 +149,22 @@ fn translate(pattern: &str) -> Result<(String, Option<&'static str>), String> {
                 difference = Some("-- or ~~ in a class");
             }
             '(' if class_depth == 0 => {
-                let flags = rest.strip_prefix('?').unwrap_or_default().chars();
-                let mut flags = flags.take_while(|it| it.is_ascii_alphabetic() || *it == '-');
-                if flags.any(|flag| !"ims-".contains(flag)) {
+                let group = rest.strip_prefix('?').unwrap_or_default();
+                let after =
+                    group.trim_start_matches(|it: char| it.is_ascii_alphabetic() || it == '-');
+                let flags = group.strip_suffix(after).unwrap_or_default();
+                if flags.chars().any(|flag| !"ims-".contains(flag)) {
                     difference = Some("a flag other than i, m and s");
                 }
+                // The engine cannot turn this flag off, so the translation applies it.
+                if flags.contains('u') {
+                    is_unicode = flags.split('-').next().is_some_and(|on| on.contains('u'));
+                    out.extend(["(?u", flags.replace('u', "").trim_end_matches('-')]);
+                    rest = after;
+                    continue;
+                }
             }
-            _ if class_depth == 0 && !next.is_ascii() => {
+            _ if class_depth == 0 && !next.is_ascii() && !is_unicode => {
                 out += &format!("(?-i:{next})");
                 continue;
             }
@@ -152,6 +194,11 @@ mod tests {
             (r"\Qa.b\E", "axb", false),
             ("(?i)ab", "AB", true),
             ("(?i)ä+", "Ä", false),
+            ("(?iu)ä+", "Ä", true),
+            ("(?i-u:ä)", "Ä", false),
+            (r"(?u)\p{L}+", "größe", true),
+            (r"gr\b.\B.e", "größe", true),
+            (r"a\bb", "ab", false),
             ("a|ab", "ab", true),
         ] {
             assert_eq!(
@@ -160,6 +207,13 @@ mod tests {
                 "{pattern} {text}"
             );
         }
+    }
+
+    #[test]
+    fn automata_share_the_memory() {
+        assert!(Pattern::whole("a{20000}").is_ok());
+        assert!(Pattern::whole_among(1_000, "", "a{20000}").is_err());
+        assert!(Pattern::whole(&"(?=a{20000}b*)".repeat(1_000)).is_err());
     }
 
     #[test]

@@ -7,12 +7,11 @@ use super::instances::Instance;
 use crate::call::Call;
 use crate::caller::Caller;
 use crate::limits::TOPIC_WAIT;
-use crate::refusal::{Outcome, Refusal};
+use crate::refusal::Outcome;
 use headwater_consumer::{
     Batch, CommittedOffset, Committing, Consumer, StartAt, TopicPartition, core,
 };
 use headwater_http::internal::{Operation, Resource};
-use regex::bytes::{Regex, RegexBuilder};
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
@@ -32,7 +31,7 @@ impl Source {
 
 /// Under ACLs the proxy matches a pattern itself, because its consumer sees all topics.
 pub(super) struct Pattern {
-    regex: Regex,
+    regex: core::Pattern,
     /// The matching topics, readable or not, and the time of their listing.
     listed: Option<(Instant, Vec<String>)>,
     /// The consumer's subscription. It is `None` while the consumer has the pattern itself.
@@ -41,11 +40,7 @@ pub(super) struct Pattern {
 
 impl Pattern {
     pub async fn subscribe(call: &Call, consumer: &mut Consumer, text: &str) -> Outcome<Self> {
-        // The consumer decides on the syntax.
-        core::Pattern::new(text)?;
-        let regex = RegexBuilder::new(&format!(r"\A(?:{text})\z")).unicode(false).build();
-        let regex = regex.map_err(|error| Refusal::new(422, error))?;
-        let mut pattern = Self { regex, listed: None, subscribed: None };
+        let mut pattern = Self { regex: core::Pattern::new(text)?, listed: None, subscribed: None };
         match call.caller.is_enforced() {
             true => pattern.follow(call, consumer).await?,
             false => consumer.subscribe_pattern(text)?,
@@ -65,7 +60,7 @@ impl Pattern {
         };
         if let Some(topics) = topics {
             let names = topics.into_iter().filter(|it| !it.internal).map(|it| it.name);
-            let mut names: Vec<_> = names.filter(|it| self.regex.is_match(it.as_bytes())).collect();
+            let mut names: Vec<_> = names.filter(|it| self.regex.matches(it)).collect();
             names.sort();
             self.listed = Some((Instant::now(), names));
         }

@@ -2,13 +2,11 @@
 
 use super::plan::Wanted;
 use super::topic::{self, Channel};
+use headwater_connector::pattern::Pattern;
 use headwater_connector::{Json, Kind, Setting, Settings};
-use regex::bytes::{Regex, RegexBuilder};
 
 /// The longest `data` of a signal.
 pub(super) const DATA_BYTES_MAX: usize = 64 << 10;
-/// The most memory for one name of a signal as a regular expression.
-const PATTERN_BYTES_MAX: usize = 64 << 10;
 
 const COLLECTION: Setting = Setting::list(
     "signal.data.collection",
@@ -145,8 +143,9 @@ fn names(data: &Json) -> Result<Vec<Name>, String> {
     if !data.get("type").is_none_or(|kind| kind.is_null() || is_incremental(kind)) {
         return Err("the snapshot's type must be incremental".to_owned());
     }
-    let name = |item: &Json| item.as_str().map(|text| Name::new(text, Case::Exact));
-    let names = list(data, "data-collections")?.iter().map(name).collect::<Option<_>>();
+    let items = list(data, "data-collections")?;
+    let name = |item: &Json| item.as_str().map(|text| Name::new(text, Role::Table, items.len()));
+    let names = items.iter().map(name).collect::<Option<_>>();
     names.ok_or_else(|| "data-collections must be a list of texts".to_owned())
 }
 
@@ -165,14 +164,16 @@ impl Order {
         if let Some(field) = fields.find(is_mistyped) {
             return Err(format!("{field} is unknown; use additional-conditions"));
         }
+        let items = list(data, "additional-conditions")?;
         let condition = |item: &Json| {
             let text = |field| item.get(field).and_then(Json::as_str);
-            Some((Name::new(text("data-collection")?, Case::Any), text("filter")?.to_owned()))
+            let name = Name::new(text("data-collection")?, Role::Condition, items.len());
+            Some((name, text("filter")?.to_owned()))
         };
-        let conditions = list(data, "additional-conditions")?.iter().map(condition);
-        let conditions = conditions
-            .collect::<Option<_>>()
-            .ok_or("each of additional-conditions needs the texts data-collection and filter")?;
+        let conditions =
+            items.iter().map(condition).collect::<Option<_>>().ok_or(
+                "each of additional-conditions needs the texts data-collection and filter",
+            )?;
         Ok(Self { names, conditions })
     }
 
@@ -206,10 +207,10 @@ impl Order {
 }
 
 /// Debezium matches the names of conditions in any case, and other names exactly.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Case {
-    Exact,
-    Any,
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Role {
+    Table,
+    Condition,
 }
 
 /// The full name of a table, with or without quotes, or a regular expression for such names.
@@ -217,26 +218,25 @@ enum Case {
 pub(super) struct Name {
     text: String,
     unquoted: String,
-    pattern: Option<Regex>,
+    role: Role,
+    pattern: Option<Pattern>,
 }
 
 impl Name {
-    fn new(text: &str, case: Case) -> Self {
-        let text = text.trim();
-        let build = |text: &str| {
-            let mut builder = RegexBuilder::new(text);
-            builder.unicode(false).case_insensitive(case == Case::Any);
-            builder.size_limit(PATTERN_BYTES_MAX).dfa_size_limit(PATTERN_BYTES_MAX).build().ok()
-        };
-        // The text must be valid alone, or a `)` in it would escape the anchors.
-        let pattern = build(text).and_then(|_| build(&format!("(?s)^(?:{text})$")));
-        Self { text: text.to_owned(), unquoted: unquote(text), pattern }
+    /// `count` is the length of the name's list.
+    fn new(text: &str, role: Role, count: usize) -> Self {
+        let (text, flags) = (text.trim(), if role == Role::Condition { "is" } else { "s" });
+        let pattern = Pattern::whole_among(count, flags, text).ok();
+        Self { text: text.to_owned(), unquoted: unquote(text), role, pattern }
     }
 
     pub(super) fn has(&self, table: &str) -> bool {
+        // A condition hides rows.
+        let matches =
+            if self.role == Role::Condition { Pattern::may_match } else { Pattern::matches };
         table == self.text
             || table == self.unquoted
-            || self.pattern.as_ref().is_some_and(|it| it.is_match(table.as_bytes()))
+            || self.pattern.as_ref().is_some_and(|it| matches(it, table))
     }
 }
 

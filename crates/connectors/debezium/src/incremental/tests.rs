@@ -46,6 +46,7 @@ fn a_name_is_literal_quoted_or_an_expression() {
     let core = executing(&["s.c(", r#""s"."D.""e""#, r"s\.[ba]", "s.a", "S.A"]);
     assert_eq!(tables(&core), ["s.c(", "s.D.\"e", "s.a", "s.b"]);
     assert!(core.warning.unwrap().contains("'S.A'"));
+    assert_eq!(tables(&executing(&[r"\Qs.\E(?!a)\w"])), ["s.b"]);
 }
 
 #[test]

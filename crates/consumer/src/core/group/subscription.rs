@@ -53,6 +53,12 @@ impl Pattern {
     pub fn as_str(&self) -> &str {
         &self.text
     }
+
+    /// Whether the whole name matches.
+    #[doc(hidden)]
+    pub fn matches(&self, topic: &str) -> bool {
+        self.regex.is_match(topic.as_bytes())
+    }
 }
 
 impl Topics {
@@ -61,9 +67,9 @@ impl Topics {
         match self {
             Self::Names(names) => names.clone(),
             Self::Pattern(pattern) => {
-                let matching = cluster.topics().filter(|topic| {
-                    !topic.internal && pattern.regex.is_match(topic.name.as_bytes())
-                });
+                let matching = cluster
+                    .topics()
+                    .filter(|topic| !topic.internal && pattern.matches(topic.name.as_str()));
                 matching.map(|topic| Arc::from(topic.name.as_str())).collect()
             }
         }
@@ -87,7 +93,7 @@ mod tests {
     #[test]
     fn a_pattern_is_for_whole_names() {
         let pattern = Pattern::new("orders|bills-.*").unwrap();
-        let matches = |name: &str| pattern.regex.is_match(name.as_bytes());
+        let matches = |name: &str| pattern.matches(name);
         assert!(matches("orders") && matches("bills-2026"));
         assert!(!matches("orders-old") && !matches("my-orders"));
     }
