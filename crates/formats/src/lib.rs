@@ -29,6 +29,7 @@ mod error;
 pub mod framing;
 #[doc(hidden)]
 pub mod internal {
+    pub mod show;
     pub use headwater_types::internal::java;
 }
 pub mod json;

@@ -8,6 +8,7 @@ use base64::Engine;
 use bytes::Bytes;
 use headwater_consumer::Record;
 use headwater_registry_client::formats::framing::SchemaId;
+use headwater_registry_client::formats::internal::show::{self, Guess};
 use headwater_registry_client::formats::json::append_compact;
 use headwater_registry_client::{Part, RecordReader, RegistryClient, RegistryError};
 use serde_json::value::RawValue;
@@ -121,15 +122,9 @@ pub(crate) fn append_base64(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 fn guess(bytes: &[u8]) -> Format {
-    let is_plain = |letter: char| !letter.is_control() || letter.is_ascii_whitespace();
-    match str::from_utf8(bytes) {
-        Ok(text)
-            if text.starts_with(['{', '[', '"'])
-                && serde_json::from_str::<&RawValue>(text).is_ok() =>
-        {
-            Format::Json
-        }
-        Ok(text) if text.chars().all(is_plain) => Format::String,
-        _ => Format::Binary,
+    match show::guess(bytes, |it| it.starts_with(['{', '[', '"']), |it| it.is_ascii_whitespace()) {
+        Guess::Json(_) => Format::Json,
+        Guess::Text(_) => Format::String,
+        Guess::Bytes => Format::Binary,
     }
 }

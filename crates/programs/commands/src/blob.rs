@@ -1,7 +1,7 @@
 //! Keys, values and headers, as people and programs can read them.
 
+use headwater_registry_client::formats::internal::show::{readable, to_hex};
 use serde::Serialize;
-use std::fmt::Write;
 
 /// Bytes of a record: a text where a person can read them as one, else hexadecimal digits.
 #[derive(Debug, PartialEq, Eq, Serialize)]
@@ -13,21 +13,11 @@ pub enum Blob {
     Hex { hex: String },
 }
 
-fn readable(letter: char) -> bool {
-    !letter.is_control() || matches!(letter, '\n' | '\r' | '\t')
-}
-
 impl From<&[u8]> for Blob {
     fn from(bytes: &[u8]) -> Self {
-        match std::str::from_utf8(bytes) {
-            Ok(text) if text.chars().all(readable) => Self::Text(text.to_owned()),
-            _ => Self::Hex {
-                hex: bytes.iter().fold(String::new(), |mut hex, byte| {
-                    // Writing to a String cannot fail.
-                    let _ = write!(hex, "{byte:02x}");
-                    hex
-                }),
-            },
+        match readable(bytes, |_| false) {
+            Some(text) => Self::Text(text.to_owned()),
+            None => Self::Hex { hex: to_hex(bytes) },
         }
     }
 }

@@ -3,6 +3,7 @@
 use crate::{Registry, derive, kafka, scalar};
 use bytes::Bytes;
 use headwater_formats::framing::{self, BodyForm};
+use headwater_formats::internal::show::{readable, to_hex};
 use headwater_formats::json::compact;
 use headwater_schemas::SchemaType;
 use headwater_sql_syntax::SqlType;
@@ -46,9 +47,8 @@ impl Guesser {
             readings.retain(|(name, _)| self.formats.contains(name));
         }
         self.formats = readings.iter().map(|(name, _)| *name).collect();
-        readings.into_iter().next().map(|(_, text)| text).unwrap_or_else(|| {
-            bytes.iter().fold("0x".to_owned(), |text, byte| text + &format!("{byte:02X}"))
-        })
+        let first = readings.into_iter().next();
+        first.map_or_else(|| format!("0x{}", to_hex(bytes).to_ascii_uppercase()), |(_, text)| text)
     }
 
     /// Each format that fits, with its text.
@@ -71,9 +71,7 @@ impl Guesser {
     fn plain(&self, bytes: &Bytes) -> Vec<(Names, String)> {
         let mut json = Vec::new();
         let json = compact(bytes, &mut json).ok().and_then(|()| String::from_utf8(json).ok());
-        let is_readable =
-            |text: &&str| !text.chars().any(|it| it.is_control() && !it.is_whitespace());
-        let text = std::str::from_utf8(bytes).ok().filter(is_readable);
+        let text = readable(bytes, char::is_whitespace);
         let number = |ty| kafka::read(bytes, &ty).and_then(|value| scalar::text(&value)).ok();
         let others = [
             (names!("JSON"), json),

@@ -5,6 +5,7 @@ use crate::failure::Failure;
 use crate::session::Session;
 use bytes::Bytes;
 use headwater_formats::framing::{KEY_HEADER, SchemaId, VALUE_HEADER};
+use headwater_formats::internal::show::{self, Guess};
 use headwater_registry_client::{Framed, Part, RecordReader, RegistryError};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
@@ -241,38 +242,25 @@ fn without_schema(Piece { bytes, format, .. }: Piece<'_>) -> Result<Content<'_>,
         Ok(_) => Ok(Content::Json(Cow::Borrowed(text))),
         Err(error) => Err(format!("The text is no JSON: {error}")),
     };
+    let may_be_json = |text: &str| text.trim_start().starts_with(['{', '[']);
     match format {
         RecordFormat::Json => json(text()?),
         RecordFormat::Text => text().map(Content::Text),
         RecordFormat::Hex | RecordFormat::Schema => Ok(Content::Bytes(bytes)),
-        RecordFormat::Detect => Ok(match readable(bytes) {
-            Some(text) if text.trim_start().starts_with(['{', '[']) => {
-                json(text).unwrap_or(Content::Text(text))
-            }
-            Some(text) => Content::Text(text),
-            None => Content::Bytes(bytes),
+        RecordFormat::Detect => Ok(match show::guess(bytes, may_be_json, allows_control) {
+            Guess::Json(text) => Content::Json(text.into()),
+            Guess::Text(text) => Content::Text(text),
+            Guess::Bytes => Content::Bytes(bytes),
         }),
     }
 }
 
-/// The bytes as text, if they are UTF-8 without control characters other than those of lines and columns.
-pub(super) fn readable(bytes: &[u8]) -> Option<&str> {
-    let is_control = |byte: u8| (byte < b' ') & !matches!(byte, b'\t' | b'\n' | b'\r');
-    // The fold has no branch, so the compiler tests many bytes at once.
-    let has_control = bytes.iter().fold(false, |found, byte| found | is_control(*byte));
-    str::from_utf8(bytes).ok().filter(|_| !has_control)
-}
-
-pub(super) fn to_hex(bytes: &[u8]) -> String {
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 15]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+/// A page can show the control characters from DEL on.
+pub(super) fn allows_control(control: char) -> bool {
+    control > ' '
 }
 
 /// Reads pairs of hex digits. White space does not count.
 pub(super) fn from_hex(text: &str) -> Option<Vec<u8>> {
-    let digits =
-        text.chars().filter(|it| !it.is_whitespace()).map(|it| Some(it.to_digit(16)? as u8));
-    let digits: Vec<u8> = digits.collect::<Option<_>>()?;
-    let (pairs, rest) = digits.as_chunks();
-    rest.is_empty().then(|| pairs.iter().map(|[high, low]| high << 4 | low).collect())
+    show::from_hex(text.chars().filter(|it| !it.is_whitespace()))
 }

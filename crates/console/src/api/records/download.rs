@@ -2,7 +2,7 @@
 //!
 //! A failure midway breaks the answer off without its last chunk, so a browser marks the download as failed.
 
-use super::decode::{Content, Decoder, Piece, to_hex};
+use super::decode::{Content, Decoder, Piece};
 use super::filter::Filter;
 use super::pages::first;
 use super::query::RecordQuery;
@@ -18,6 +18,7 @@ use axum::extract::Query;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, StreamExt};
+use headwater_formats::internal::show::to_hex;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::borrow::Cow;

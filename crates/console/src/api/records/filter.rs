@@ -1,9 +1,10 @@
 //! Judges records by a text or by a SQL condition, and counts them.
 
 use super::condition::Condition;
-use super::decode::{Content, Decoder, Piece, RecordFormat, from_hex, readable};
+use super::decode::{Content, Decoder, Piece, RecordFormat, allows_control, from_hex};
 use super::record::Record;
 use crate::failure::{Failure, Outcome};
+use headwater_formats::internal::show::readable;
 use memchr::memmem::Finder;
 use serde::{Deserialize, Serialize};
 use ts_rs::TS;
@@ -182,7 +183,7 @@ impl Needle {
     }
 
     fn is_in(&self, Piece { bytes, format, .. }: Piece<'_>) -> bool {
-        let is_hex = || format == RecordFormat::Hex || readable(bytes).is_none();
+        let is_hex = || format == RecordFormat::Hex || readable(bytes, allows_control).is_none();
         self.is_in_text(bytes)
             || self.hex.as_ref().is_some_and(|hex| hex.find(bytes).is_some() && is_hex())
     }

@@ -1,9 +1,10 @@
 //! A record as the page gets it. The server cuts long texts, so that no record can freeze the page.
 
-use super::decode::{Content, Decoder, Piece, RecordFormat, to_hex};
+use super::decode::{Content, Decoder, Piece, RecordFormat};
 use super::record::Record;
 use crate::calls::Long;
 use headwater_formats::framing::SchemaId;
+use headwater_formats::internal::show::to_hex;
 use serde::Serialize;
 use ts_rs::TS;
 

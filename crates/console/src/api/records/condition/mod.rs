@@ -5,11 +5,12 @@ mod object;
 mod plan;
 mod usage;
 
-use super::decode::{Content, Decoded, Decoder, Piece, RecordFormat, to_hex};
+use super::decode::{Content, Decoded, Decoder, Piece, RecordFormat};
 use super::filter::Verdict;
 use super::record::Record;
 use crate::failure::Outcome;
 use headwater_formats::Value;
+use headwater_formats::internal::show::to_hex;
 use headwater_sql_syntax::{SqlError, SqlType};
 use plan::{Plan, Root, Shape, Slot};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -6,6 +6,7 @@
 use super::parsed::{Headers, Parsed};
 use super::schemas::Writers;
 use crate::time::{parse_datetime_ms, parse_moment_ms};
+use headwater_registry_client::formats::internal::show::from_hex;
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 use std::fmt;
@@ -87,7 +88,7 @@ fn bytes_of(json: &str) -> Result<Option<Vec<u8>>, String> {
         }
         Some(b'{') => match hex_of(json) {
             Some(digits) => {
-                let bytes = from_hex(&digits).ok_or("\"hex\" takes pairs of digits")?;
+                let bytes = from_hex(digits.chars()).ok_or("\"hex\" takes pairs of digits")?;
                 Ok(Some(bytes))
             }
             None => Ok(Some(json.into())),
@@ -104,18 +105,6 @@ fn hex_of(json: &str) -> Option<String> {
         return None;
     }
     serde_json::from_str(value.get()).ok()
-}
-
-fn from_hex(digits: &str) -> Option<Vec<u8>> {
-    let digits: Vec<u8> = digits
-        .chars()
-        .map(|digit| digit.to_digit(16).and_then(|digit| u8::try_from(digit).ok()))
-        .collect::<Option<_>>()?;
-    let pairs = digits.chunks_exact(2);
-    if !pairs.remainder().is_empty() {
-        return None;
-    }
-    Some(pairs.filter_map(|pair| Some((pair.first()? << 4) | pair.last()?)).collect())
 }
 
 /// The fields of an object in their order, also those that have one name.
