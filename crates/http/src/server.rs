@@ -88,6 +88,14 @@ impl Server {
         Ok(Server { settings, sockets, ports })
     }
 
+    /// Takes a socket that was bound outside a runtime. The settings must have its address as their only listener.
+    #[doc(hidden)]
+    pub fn on(settings: HttpSettings, socket: std::net::TcpListener) -> io::Result<Server> {
+        socket.set_nonblocking(true)?;
+        let sockets = vec![Arc::new(TcpListener::from_std(socket)?)];
+        Ok(Server { settings, sockets, ports: None })
+    }
+
     /// The listeners with their real ports, in the order of the settings. The list is never empty.
     pub fn urls(&self) -> &[Endpoint] {
         &self.settings.listeners

@@ -39,7 +39,7 @@ const EDGES: [(&str, &[&str]); 68] = [
     ("headwater-consumer", &["client", "membership", "protocol", "types"]),
     ("headwater-producer", &["client", "protocol", "types"]),
     ("headwater-exactly-once", &["consumer", "producer"]),
-    ("headwater-streams", &["client", "consumer", "membership", "producer", "types"]),
+    ("headwater-streams", &["client", "consumer", "http", "membership", "producer", "types"]),
     ("headwater-controller", &["client", "log", "metadata", "protocol", "security", "types"]),
     (
         "headwater-node",

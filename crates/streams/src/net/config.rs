@@ -279,6 +279,7 @@ impl StreamsConfig {
             dead_letter_topic: values.text("errors.dead.letter.queue.topic.name"),
             endpoint: endpoint.transpose()?,
             http_listener: values.text("http.listener"),
+            http: values.with_prefix("http.").collect(),
             topic_configs: values.with_prefix("topic.").collect(),
             starts: self.starts.clone(),
             creates_sinks: self.creates_sinks,
@@ -289,10 +290,12 @@ impl StreamsConfig {
             consumer: headwater_consumer::Settings::default(),
             producer: ProducerConfig::new(""),
         };
-        if !cfg!(feature = "http") && settings.http_listener.as_ref().is_some_and(|it| it != "none")
-        {
+        let listener = settings.http_listener.as_ref().filter(|it| *it != "none");
+        let of_http =
+            listener.map(|_| "listener").or(settings.http.keys().next().map(String::as_str));
+        if let Some(name) = of_http.filter(|_| !cfg!(feature = "http")) {
             return Err(ConfigError::not_supported(
-                "http.listener",
+                &format!("http.{name}"),
                 "the program was built without the feature `http`",
             ));
         }
@@ -339,6 +342,8 @@ pub(super) struct Settings {
     pub dead_letter_topic: Option<String>,
     pub endpoint: Option<Address>,
     pub http_listener: Option<String>,
+    /// The other settings `http.*`, without that prefix.
+    pub http: BTreeMap<String, String>,
     pub topic_configs: BTreeMap<String, String>,
     pub starts: BTreeMap<String, Vec<i64>>,
     pub creates_sinks: bool,

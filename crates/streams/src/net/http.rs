@@ -1,43 +1,59 @@
 //! Answers `GET /stores/NAME/KEY` and `GET /metrics`. A copy that lacks the key asks its owner.
 //!
-//! The server has no authentication, so it binds to loopback unless `http.listener` says otherwise.
+//! The server is that of the services. The settings `http.*` give it a login and TLS.
 
 use super::application::Application;
 use super::config::Settings;
-use super::{ReadError, StreamsError, StreamsHandle};
+use super::{ReadError, StreamsError, StreamsHandle, StreamsState};
 use crate::core::{Found, StoreSpec};
+use axum::Router;
+use axum::extract::State;
+use axum::http::request::Parts;
+use axum::http::{HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
 use base64::Engine;
-use headwater_client::{Address, ConfigError, environment, parse_bootstrap};
+use headwater_client::{Address, ConfigError, environment};
 use headwater_consumer::Bytes;
-use http_body_util::{BodyExt, Empty, Full, Limited};
-use hyper::header::{CONTENT_TYPE, HOST, HeaderValue};
-use hyper::http::request::Parts;
-use hyper::service::service_fn;
-use hyper::{Method, Request, StatusCode};
-use hyper_util::rt::{TokioIo, TokioTimer};
+use headwater_http::{Forwarder, HttpSettings, Server, Service};
 use percent_encoding::percent_decode_str;
 use serde_json::{Map, Value, json};
-use std::convert::Infallible;
-use std::net::IpAddr;
+use std::collections::BTreeMap;
+use std::error::Error;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
-use tokio::time::{sleep, timeout};
 
-const CONNECTIONS_MAX: usize = 512;
-const HEAD_BYTES_MAX: usize = 32 << 10;
-const HEAD_TIME_MAX: Duration = Duration::from_secs(30);
+/// The server's settings that an application may give, after `http.`.
+const PREFIXES: [&str; 3] = ["access.control.", "authentication.", "ssl."];
+/// The port must not take the application's files or memory, nor delay its end.
+const LIMITS: [(&str, &str); 4] = [
+    ("server.connection.limit", "512"),
+    ("max.request.header.size", "32768"),
+    ("max.request.body.size", "32768"),
+    ("shutdown.graceful.ms", "1000"),
+];
+const METHOD: &str = "authentication.method";
 const FORWARD_TIME_MAX: Duration = Duration::from_secs(15);
-const FORWARD_BYTES_MAX: usize = 16 << 20;
 
 /// Marks a request of another copy, which is not forwarded again. Its value is the application's id.
 const FORWARDED: &str = "headwater-forwarded";
 
-type Response = hyper::Response<Full<Bytes>>;
+/// A bound port. Clients wait until [`serve`] runs.
+pub(super) struct Port {
+    socket: TcpListener,
+    settings: HttpSettings,
+}
+
+struct Stores {
+    application: Arc<Application>,
+    forwarder: Forwarder,
+    /// The group tells only hosts and ports, so all copies must use the same scheme.
+    scheme: &'static str,
+}
 
 /// Opens the port. Without an `application.server` its address becomes the endpoint.
-pub(super) fn bind(settings: &mut Settings) -> Result<Option<std::net::TcpListener>, StreamsError> {
+pub(super) fn bind(settings: &mut Settings) -> Result<Option<Port>, StreamsError> {
+    check_names(&settings.http)?;
     let address = settings.http_listener.clone().unwrap_or_else(|| {
         format!("127.0.0.1:{}", settings.endpoint.as_ref().map_or(0, |it| it.port))
     });
@@ -47,72 +63,85 @@ pub(super) fn bind(settings: &mut Settings) -> Result<Option<std::net::TcpListen
     let failed = |cause| {
         StreamsError::system(format!("cannot listen on {address} (http.listener): {cause}"))
     };
-    let listener = std::net::TcpListener::bind(&address).map_err(failed)?;
-    let bound =
-        listener.set_nonblocking(true).and_then(|()| listener.local_addr()).map_err(failed)?;
+    let socket = TcpListener::bind(&address).map_err(failed)?;
+    let bound = socket.local_addr().map_err(failed)?;
     if bound.ip().is_unspecified() && settings.endpoint.is_none() {
         return Err(ConfigError::Conflict { what: "an http.listener on all addresses needs an application.server for the other copies" }.into());
     }
-    settings.endpoint.get_or_insert(Address { host: bound.ip().to_string(), port: bound.port() });
+    let own = Address { host: bound.ip().to_string(), port: bound.port() };
+    let host = settings.endpoint.get_or_insert(own).host.clone();
+    let settings = server_settings(settings.http.clone(), bound, host)?;
     tracing::info!(address = %bound, "serving the stores over HTTP");
-    Ok(Some(listener))
+    Ok(Some(Port { socket, settings }))
+}
+
+fn check_names(given: &BTreeMap<String, String>) -> Result<(), ConfigError> {
+    let is_known =
+        |name: &str| PREFIXES.iter().any(|it| name.starts_with(it)) && HttpSettings::knows(name);
+    if let Some(name) = given.keys().find(|name| !is_known(name)) {
+        return Err(ConfigError::unknown(&format!("http.{name}"), ["http.listener"]));
+    }
+    if given.get(METHOD).is_some_and(|method| method.trim().eq_ignore_ascii_case("KAFKA")) {
+        return Err(ConfigError::not_supported(
+            "http.authentication.method=KAFKA",
+            "the port checks no ACLs, so each user could read all stores; set http.authentication.users.file",
+        ));
+    }
+    Ok(())
+}
+
+fn server_settings(
+    mut given: BTreeMap<String, String>,
+    bound: SocketAddr,
+    host: String,
+) -> Result<HttpSettings, StreamsError> {
+    let has = |prefix: &str| given.keys().any(|name| name.starts_with(prefix));
+    let scheme = if has("ssl.") { "https" } else { "http" };
+    // Unlike a service, an application may open its port to other machines without saying so.
+    if !has("authentication.") && !has("ssl.client.auth") && !bound.ip().is_loopback() {
+        tracing::warn!(
+            address = %bound,
+            "other machines can read the stores without a login; set http.authentication.users.file"
+        );
+        given.insert(METHOD.to_owned(), "OPEN".to_owned());
+    }
+    given.extend(LIMITS.map(|(name, value)| (name.to_owned(), value.to_owned())));
+    given.insert("listeners".to_owned(), format!("{scheme}://{bound}"));
+    given.insert("host.name".to_owned(), host);
+    HttpSettings::from_properties(&given, bound.port()).map_err(|error| {
+        StreamsError::system(format!("the settings with the prefix http.: {error}"))
+    })
 }
 
 /// Runs until the application closes.
-pub(super) async fn serve(application: Arc<Application>, listener: std::net::TcpListener) {
-    let listener = match TcpListener::from_std(listener) {
-        Ok(listener) => listener,
+pub(super) async fn serve(application: Arc<Application>, Port { socket, settings }: Port) {
+    let scheme = settings.listeners().first().map_or("http", |listener| listener.scheme);
+    let server = match Server::on(settings, socket) {
+        Ok(server) => server,
         Err(cause) => return application.fail(StreamsError::system(cause)),
     };
-    let is_public = listener.local_addr().is_ok_and(|bound| !bound.ip().is_loopback());
-    let mut connections = JoinSet::new();
-    loop {
-        tokio::select! {
-            biased;
-            () = application.control.closing() => return connections.shutdown().await,
-            Some(_) = connections.join_next() => {}
-            accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
-                Ok((stream, _)) => drop(connections.spawn(converse(Arc::clone(&application), stream, is_public))),
-                Err(_) => sleep(super::worker::RETRY_PAUSE).await,
-            },
-        }
-    }
+    let (measured, probed) = (StreamsHandle::new(&application), StreamsHandle::new(&application));
+    let stores =
+        Stores { application: Arc::clone(&application), forwarder: server.forwarder(), scheme };
+    let router = Router::new().fallback(answer).with_state(Arc::new(stores));
+    let service = Service::new("streams", router)
+        .metrics(move |page| page.push_str(&measured.metrics().to_string()))
+        .ready(move || match probed.state() {
+            StreamsState::Running => Ok(()),
+            state => Err(format!("the application's state is {state:?}")),
+        })
+        .errors(|status, reason| refusal(status, reason));
+    server.serve(service, application.control.closing()).await;
 }
 
-async fn converse(application: Arc<Application>, stream: TcpStream, is_public: bool) {
-    let service = service_fn(move |request: Request<_>| {
-        let (application, (request, _)) = (Arc::clone(&application), request.into_parts());
-        async move { Ok::<_, Infallible>(answer(&application, &request, is_public).await) }
-    });
-    let mut builder = hyper::server::conn::http1::Builder::new();
-    builder
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIME_MAX)
-        .max_buf_size(HEAD_BYTES_MAX);
-    if let Err(error) = builder.serve_connection(TokioIo::new(stream), service).await {
-        tracing::debug!(%error, "an HTTP connection has failed");
-    }
-}
-
-async fn answer(application: &Arc<Application>, request: &Parts, is_public: bool) -> Response {
+async fn answer(State(stores): State<Arc<Stores>>, request: Parts) -> Response {
+    let application = &stores.application;
     let (handle, forwarded) = (StreamsHandle::new(application), request.headers.get(FORWARDED));
     if request.method != Method::GET {
         return refusal(StatusCode::METHOD_NOT_ALLOWED, "only GET is allowed");
     }
-    if !(is_public || is_own_host(&application.settings, request))
-        || forwarded.is_some_and(|id| *id != *application.id)
-    {
-        return refusal(
-            StatusCode::MISDIRECTED_REQUEST,
-            "the request names another host or application",
-        );
-    }
-    if request.uri.path() == "/metrics" {
-        return response(
-            StatusCode::OK,
-            "text/plain; version=0.0.4",
-            handle.metrics().to_string().into(),
-        );
+    if forwarded.is_some_and(|id| *id != *application.id) {
+        return refusal(StatusCode::MISDIRECTED_REQUEST, "the request names another application");
     }
     let Some((name, key)) =
         request.uri.path().strip_prefix("/stores/").and_then(|rest| rest.split_once('/'))
@@ -136,10 +165,7 @@ async fn answer(application: &Arc<Application>, request: &Parts, is_public: bool
             as_json(StatusCode::OK, &windows.iter().map(|found| entry(store, found)).collect())
         }
         Err(ReadError::Elsewhere { endpoint: Some(owner) }) if forwarded.is_none() => {
-            let outcome =
-                timeout(FORWARD_TIME_MAX, forward(&application.id, owner, request.uri.path()))
-                    .await;
-            outcome.unwrap_or_else(|late| Err(late.into())).unwrap_or_else(|cause| {
+            forward(&stores, owner, request.clone()).await.unwrap_or_else(|cause| {
                 refusal(
                     StatusCode::SERVICE_UNAVAILABLE,
                     format!("the key's owner {owner} does not answer: {cause}"),
@@ -150,37 +176,15 @@ async fn answer(application: &Arc<Application>, request: &Parts, is_public: bool
     }
 }
 
-/// A web page could reach a port on loopback under a name of its own (DNS rebinding).
-fn is_own_host(settings: &Settings, request: &Parts) -> bool {
-    let is_own = |host: &str| {
-        host == "localhost"
-            || host.parse::<IpAddr>().is_ok()
-            || settings.endpoint.as_ref().is_some_and(|own| own.host == host)
-    };
-    let named = |header: &HeaderValue| parse_bootstrap(header.to_str().ok()?).ok()?.pop();
-    request.headers.get(HOST).is_none_or(|header| named(header).is_some_and(|it| is_own(&it.host)))
-}
-
+/// The owner checks the caller's password again, or gets this copy's certificate.
 async fn forward(
-    application: &str,
+    Stores { application, forwarder, scheme }: &Stores,
     owner: &str,
-    path: &str,
-) -> Result<Response, Box<dyn std::error::Error + Send + Sync>> {
-    let (mut sender, connection) =
-        hyper::client::conn::http1::handshake(TokioIo::new(TcpStream::connect(owner).await?))
-            .await?;
-    let mut driver = JoinSet::new();
-    driver.spawn(connection);
-    let request = Request::get(path)
-        .header(HOST, owner)
-        .header(FORWARDED, application)
-        .body(Empty::<Bytes>::new())?;
-    let (head, body) = sender.send_request(request).await?.into_parts();
-    Ok(response(
-        head.status,
-        "application/json",
-        Limited::new(body, FORWARD_BYTES_MAX).collect().await?.to_bytes(),
-    ))
+    mut request: Parts,
+) -> Result<Response, Box<dyn Error + Send + Sync>> {
+    request.headers.insert(FORWARDED, HeaderValue::from_str(&application.id)?);
+    let url = format!("{scheme}://{owner}");
+    Ok(forwarder.forward(&url, &request, Bytes::new(), FORWARD_TIME_MAX).await?)
 }
 
 /// Numbers, JSON objects and JSON arrays appear as such, other text as a string, and all else in Base64.
@@ -210,12 +214,5 @@ fn refusal(status: StatusCode, reason: impl ToString) -> Response {
 }
 
 fn as_json(status: StatusCode, value: &Value) -> Response {
-    response(status, "application/json", format!("{value}\n").into())
-}
-
-fn response(status: StatusCode, kind: &'static str, body: Bytes) -> Response {
-    let mut response = Response::new(Full::new(body));
-    *response.status_mut() = status;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(kind));
-    response
+    (status, [(header::CONTENT_TYPE, "application/json")], format!("{value}\n")).into_response()
 }

@@ -45,7 +45,7 @@ pub struct Streams {
     application: Arc<Application>,
     threads: StreamThreads,
     #[cfg(feature = "http")]
-    listener: Option<std::net::TcpListener>,
+    listener: Option<super::http::Port>,
 }
 
 impl Streams {

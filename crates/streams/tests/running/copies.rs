@@ -1,10 +1,14 @@
 //! Copies share the work, take over from each other, and answer reads.
 
 use crate::shop::{CITIES, Instance, Shop, soon, topology, until};
+use headwater_client::Security;
 use headwater_client::admin::{CreatePartitions, MorePartitions, OffsetSpec};
+use headwater_client::http::{Authorization, Call};
+use headwater_security::issue::Authority;
 use headwater_streams::TaskPhase::{Running, Standby};
-use headwater_streams::{BoxError, ReadError, StreamThreads, Streams, Topology};
+use headwater_streams::{BoxError, ReadError, StreamThreads, Streams, StreamsConfig, Topology};
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Semaphore;
 
@@ -192,8 +196,72 @@ async fn each_copy_answers_for_all_keys() {
         ("GET /stores/other/key", "localhost", "no store other"),
         ("PUT /stores/other/key", "localhost", "405"),
         ("GET /metrics", "localhost", "kafka_stream_stream_thread_metrics_commit_total"),
-        ("GET /metrics", "other.invalid", "421"),
+        ("GET /metrics", "other.invalid", "403"),
     ] {
         until(async || http(&copies[0], line, host).await.contains(expected)).await;
+    }
+}
+
+#[tokio::test]
+async fn copies_with_tls_and_a_login_answer_for_all_keys() {
+    let (shop, authority) =
+        (Shop::open(&[]).await, Authority::new("ca", SystemTime::now()).unwrap());
+    let (own, users) =
+        (authority.issue("copy", &["127.0.0.1"]).unwrap(), shop.folder.path().join("users"));
+    std::fs::write(&users, "ann: secret").unwrap();
+    let copies = ["first", "second"].map(|name| {
+        let config = shop
+            .config(name)
+            .set("http.authentication.users.file", users.display())
+            .set("http.ssl.keystore.type", "PEM")
+            .set("http.ssl.keystore.key", own.key())
+            .set("http.ssl.keystore.certificate.chain", own.certificate())
+            .set("http.ssl.truststore.type", "PEM")
+            .set("http.ssl.truststore.certificates", authority.certificate());
+        Instance::start(topology(), config)
+    });
+    copies[0].has(2, Running).await;
+    copies[1].has(2, Running).await;
+    shop.customer.order(7).await;
+    let trust = [("security.protocol", "SSL"), ("ssl.ca.pem", authority.certificate())];
+    let trust = Security::from_properties(trust).unwrap();
+    let get = async |copy: &Instance, city: i64, login: Option<&str>| {
+        let endpoint = copy.handle.endpoint().unwrap();
+        let url = format!("https://{endpoint}/stores/orders-per-city/city%20{city}");
+        let headers = Vec::from_iter(login.map(|it| ("authorization", Authorization::basic(it).0)));
+        let call = Call {
+            headers,
+            tls: Some(&trust),
+            timeout: Duration::from_secs(180),
+            ..Call::get(&url)
+        };
+        let answer = call.send().await.unwrap();
+        format!("{} {}", answer.status, String::from_utf8_lossy(&answer.body))
+    };
+    for copy in &copies {
+        for city in 0..CITIES {
+            until(async || get(copy, city, Some("ann:secret")).await.contains(r#""value":7"#))
+                .await;
+        }
+        for login in [None, Some("ann:wrong")] {
+            assert_eq!(get(copy, 0, login).await, "401 {\"error\":\"Unauthorized\"}\n");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_protection_of_the_port_is_honoured_or_rejected() {
+    for (name, value, expected) in [
+        ("http.authentication.user.file", "users", "no setting http.authentication.user.file"),
+        ("http.authorization.enabled", "true", "no setting http.authorization.enabled"),
+        ("http.authentication.method", "kafka", "checks no ACLs"),
+        ("http.authentication.method", "BASIC", "needs users"),
+        ("http.ssl.client.authentication", "REQUIRED", "ssl.truststore.location"),
+    ] {
+        let folder = tempfile::tempdir().unwrap();
+        // The application does not run, so it connects to nothing.
+        let config = StreamsConfig::new("broker.invalid:9092").state_dir(folder.path());
+        let error = Streams::new(topology(), config.set(name, value)).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
     }
 }
