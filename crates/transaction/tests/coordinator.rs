@@ -293,6 +293,19 @@ fn ends_of_the_first_protocol_get_kafkas_answers() {
     assert_eq!(rig.ask(end(producer, false, First)), Err(InvalidTxnState));
 }
 
+/// librdkafka sends this abort when its records time out. It looks like an abort of the committed transaction, so it must
+/// not succeed. Apache Kafka 4.3.1 answers the same.
+#[test]
+fn the_abort_of_a_transaction_that_could_not_begin_is_rejected_and_a_new_producer_goes_on() {
+    let (mut rig, producer) = Rig::with_producer(First, 3);
+    rig.ask(add(producer, 0, First)).unwrap();
+    rig.ask(end(producer, true, First)).unwrap();
+    assert_eq!(rig.ask(add(producer, 1, First)), Err(ConcurrentTransactions));
+    assert_eq!(rig.ask(end(producer, false, First)), Err(InvalidTxnState));
+    assert!(rig.finish()[0].decision.commit);
+    assert_eq!(rig.ask(init(None)), Ok(at(producer, 4)));
+}
+
 #[test]
 fn ends_of_the_second_protocol_get_kafkas_answers() {
     let (mut rig, producer) = Rig::with_producer(Second, 3);

@@ -17,12 +17,12 @@ use headwater_exactly_once::{ExactlyOnceError, exactly_once};
 use headwater_producer::{ProduceError, Record, TransactionalConfig, TransactionalProducer};
 use rdkafka::config::ClientConfig;
 use rdkafka::consumer::{BaseConsumer, Consumer as _};
-use rdkafka::error::KafkaError;
+use rdkafka::error::{KafkaError, RDKafkaErrorCode};
 use rdkafka::message::Message;
-use rdkafka::producer::{BaseRecord, DefaultProducerContext, Producer, ThreadedProducer};
-use rdkafka::{Offset, TopicPartitionList};
+use rdkafka::producer::{BaseRecord, DeliveryResult, Producer, ProducerContext, ThreadedProducer};
+use rdkafka::{ClientContext, Offset, TopicPartitionList};
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 const PARTITIONS: u8 = 4;
@@ -130,11 +130,27 @@ async fn write(mut producer: TransactionalProducer, topic: &str, first: u64) -> 
     Ok(())
 }
 
+/// Counts the records of a transfer that have timed out.
+#[derive(Default)]
+struct Timeouts(AtomicUsize);
+
+impl ClientContext for Timeouts {}
+
+impl ProducerContext for Timeouts {
+    type DeliveryOpaque = ();
+
+    fn delivery(&self, result: &DeliveryResult<'_>, (): ()) {
+        if let Err((KafkaError::MessageProduction(RDKafkaErrorCode::MessageTimedOut), _)) = result {
+            self.0.fetch_add(1, Ordering::SeqCst);
+        }
+    }
+}
+
 fn write_with_librdkafka(bootstrap: &str, id: &str, topic: &str, first: u64) -> Outcome {
     let config = ClientConfig::from_iter(
         settings(bootstrap, id).map(|(key, value)| (key.to_owned(), value.to_owned())),
     );
-    let producer: ThreadedProducer<DefaultProducerContext> = config.create()?;
+    let producer: ThreadedProducer<Timeouts> = config.create_with_context(Timeouts::default())?;
     producer.init_transactions(PATIENCE)?;
     for number in transfers(first) {
         producer.begin_transaction()?;
@@ -144,6 +160,7 @@ fn write_with_librdkafka(bootstrap: &str, id: &str, topic: &str, first: u64) -> 
                 .is_ok()
         });
         producer.flush(PATIENCE)?;
+        let all_timed_out = producer.context().0.swap(0, Ordering::SeqCst) == entries(number).len();
         match (sent && !number.is_multiple_of(ABORT_EVERY))
             .then(|| producer.commit_transaction(PATIENCE))
         {
@@ -153,7 +170,20 @@ fn write_with_librdkafka(bootstrap: &str, id: &str, topic: &str, first: u64) -> 
                 return Err(error.into());
             }
             Some(Err(_)) | None => {
-                producer.abort_transaction(PATIENCE)?;
+                let aborted = producer.abort_transaction(PATIENCE);
+                // If the coordinator could add no partition in time, librdkafka aborts a transaction that never began.
+                // Apache Kafka rejects that too, and the error is fatal. The ledger must lack the transfer all the same.
+                let never_began = all_timed_out
+                    && matches!(&aborted, Err(KafkaError::Transaction(it))
+                        if it.code() == RDKafkaErrorCode::InvalidTransactionalState);
+                if never_began {
+                    say(format_args!("aborted {number}"));
+                    eprintln!(
+                        "{id} ends: transfer {number} timed out before its transaction began"
+                    );
+                    return Ok(());
+                }
+                aborted?;
                 say(format_args!("aborted {number}"));
             }
         }
