@@ -79,7 +79,7 @@ pub async fn plan(
     Ok(Plan { election, report })
 }
 
-/// Spares each election that an empty replica would win against one with records. The controller knows no sizes.
+/// Spares each election that an empty replica could win against one with records. The controller knows no sizes.
 async fn refuse_empty_winners(admin: &AdminClient, layout: &Layout, report: &mut Report) {
     let contested: Vec<_> =
         report.partitions.iter_mut().filter(|row| row.candidates.len() > 1).collect();
@@ -94,10 +94,13 @@ async fn refuse_empty_winners(admin: &AdminClient, layout: &Layout, report: &mut
             let folders = folders.get(id)?.as_ref().ok()?;
             folders.iter().filter_map(|folder| Some(folder.replicas.get(&key)?.size_bytes)).max()
         };
-        let ranked = partition.last_known_eligible.iter().flatten().chain(&partition.replicas);
-        let mut ranked = ranked.copied().filter(|id| row.candidates.contains(&id.0));
-        if let Some(empty) = ranked.next().filter(|id| size(id) == Some(0))
-            && let Some(full) = ranked.find(|id| size(id) > Some(0))
+        let mut candidates = row.candidates.iter().copied().map(BrokerId);
+        // The last leader wins if it runs. The controller does not tell how it ranks the others.
+        let mut last_leaders = partition.last_known_eligible.iter().flatten();
+        let winner = last_leaders.find(|id| row.candidates.contains(&id.0));
+        let mut winners = candidates.clone().filter(|id| winner.is_none_or(|winner| winner == id));
+        if let Some(empty) = winners.find(|id| size(id) == Some(0))
+            && let Some(full) = candidates.find(|id| size(id) > Some(0))
         {
             row.status = Status::Spared;
             report.errors.push(Error::EmptyWinner { partition: key, empty, full });

@@ -40,15 +40,15 @@ pub enum Error {
     /// A move has ended elsewhere than planned.
     #[error("{0} has not moved: its move was cancelled or replaced, or its topic deleted")]
     NotMoved(PartitionKey),
-    /// An unclean election would give up all records, although a running replica has some.
+    /// An unclean election could give up all records, although a running replica has some.
     #[error(
-        "{partition}: broker {empty} would win with an empty log, although broker {full} has records"
+        "{partition}: broker {empty} could win with an empty log, although broker {full} has records"
     )]
     #[non_exhaustive]
     EmptyWinner {
         /// The partition.
         partition: PartitionKey,
-        /// The replica that the controller would elect.
+        /// The replica that the controller could elect.
         empty: BrokerId,
         /// A replica with records.
         full: BrokerId,

@@ -189,11 +189,11 @@ fn a_replica_that_leaves_below_the_minimum_stays_eligible() {
     cluster.fence(&[3]).unfence(1).is("1,2,3 elr 2,3");
     let state = cluster.state();
     assert_eq!(
-        (state.last_known_elr, state.leader_epoch.0, state.partition_epoch),
-        (ids(&[3]), 3, 3)
+        (state.last_known_leader(), state.leader_epoch.0, state.partition_epoch),
+        (Some(BrokerId(3)), 3, 3)
     );
     cluster.unfence(2).is("1,2,3 leader 2 isr 2 elr 3");
-    assert!(!cluster.state().leader_recovering && cluster.state().last_known_elr.is_empty());
+    assert!(!cluster.state().leader_recovering && cluster.state().last_known_leader().is_none());
 }
 
 #[test]
@@ -302,7 +302,7 @@ fn a_removed_broker_that_returns_empty_is_not_the_last_known_leader() {
     let empty = RegisterBroker { log_dirs: vec![OTHER_FOLDER], ..broker(2) };
     cluster.run(Command::RegisterBroker(empty));
     cluster.is("1,2");
-    assert_eq!(cluster.state().last_known_elr, []);
+    assert_eq!(cluster.state().last_known_leader(), None);
 }
 
 #[test]
@@ -320,6 +320,47 @@ fn an_unclean_election_needs_the_setting_or_a_request() {
         cluster.is("1,2 leader 2 isr 2");
         assert!(cluster.state().leader_recovering);
     }
+}
+
+#[test]
+fn an_unclean_election_prefers_a_replica_with_records_to_one_with_a_new_disk() {
+    for is_automatic in [true, false] {
+        let mut cluster = Cluster::with(&[1, 2, 3]);
+        cluster.set("unclean.leader.election.enable", &is_automatic.to_string());
+        cluster.in_sync(&[1, 3]).set("min.insync.replicas", "1").restart_with(1, &[OTHER_FOLDER]);
+        cluster.fence(&[3]);
+        if !is_automatic {
+            cluster.is("1,2,3 elr 3");
+            cluster.elect(ElectionType::Unclean).unwrap();
+        }
+        cluster.is("1,2,3 leader 2 isr 2");
+    }
+}
+
+#[test]
+fn an_unclean_election_prefers_the_replica_that_was_in_sync_last() {
+    let mut cluster = Cluster::created_without(&[1], &[1, 2, 3, 4]);
+    cluster.set("min.insync.replicas", "1").unfence(1).fence(&[2, 3, 4]).unfence(2).unfence(3);
+    cluster.set("unclean.leader.election.enable", "true").is("1,2,3,4 leader 3 isr 3");
+    cluster.fence(&[3]).is("1,2,3,4 leader 2 isr 2");
+    cluster.fence(&[2]).is("1,2,3,4 leader 1 isr 1");
+}
+
+#[test]
+fn a_replica_that_was_in_sync_loses_its_rank_with_its_disk() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    cluster.set("min.insync.replicas", "1").fence(&[2, 1, 3]).unfence(2);
+    cluster.restart_with(1, &[OTHER_FOLDER]).set("unclean.leader.election.enable", "true");
+    cluster.is("1,2,3 leader 2 isr 2");
+}
+
+/// Release 0.1.1 elects each replica that `last_known_elr` names, also without the setting.
+#[test]
+fn the_stored_order_of_former_replicas_names_no_broker() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    cluster.set("min.insync.replicas", "1").fence(&[1, 2, 3]).unfence(1).unfence(2);
+    assert_eq!(cluster.state().last_known_elr, ids(&[3, -3, -2]));
+    cluster.restart_with(3, &[OTHER_FOLDER]).is("1,2,3");
 }
 
 #[test]

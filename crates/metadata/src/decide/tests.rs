@@ -638,7 +638,7 @@ fn a_broker_that_returns_with_an_empty_folder_is_not_elected() {
     world.run(Command::UnfenceBroker(BrokerId(1))).unwrap();
     let shared = state(&world, "shared");
     assert_eq!((shared.leader, &shared.isr, &shared.elr), (None, &vec![], &vec![]));
-    assert_eq!(shared.last_known_elr, [], "it lost what it had");
+    assert_eq!(shared.last_known_leader(), None, "it lost what it had");
     assert_eq!(shared.directory_of(BrokerId(1)), Some(new_folder));
     assert_eq!(state(&world, "only").leader, None, "it must not begin empty by itself");
 

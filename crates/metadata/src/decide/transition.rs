@@ -4,6 +4,8 @@
 //!
 //! - While fewer than `min.insync.replicas` are in sync, a replica that leaves stays eligible as leader, because no
 //!   record is committed without it (KIP-966). The in-sync set may become empty.
+//! - An unclean election prefers the replica that was in sync last and still has its log. Apache Kafka takes the first
+//!   live replica, even an empty one.
 //! - A reassignment ends with the change that has its new replicas in sync (KIP-455).
 
 use super::configs::ElectionRules;
@@ -100,17 +102,18 @@ impl<'a> Transition<'a> {
         if self.is_requested || !self.rules.unclean {
             self.complete_reassignment();
         }
-        let Self { old, mut new, .. } = self;
+        let Self { old, mut new, lost, .. } = self;
         if new.isr.len() >= new.min_in_sync(self.rules.min_in_sync) {
             // The leader commits again, so replicas outside the in-sync set fall behind.
             new.elr.clear();
         }
-        match (new.leader, old.leader) {
-            (Some(_), _) => new.last_known_elr.clear(),
-            (None, Some(last)) if new.isr.is_empty() => new.last_known_elr = vec![last],
-            (None, _) => {}
-        }
-        new.last_known_elr.retain(|id| self.lost != Some(*id) && new.replicas.contains(id));
+        let last_leader = match (new.leader, old.leader) {
+            (Some(_), _) => None,
+            (None, Some(last)) if new.isr.is_empty() => Some(last),
+            (None, _) => old.last_known_leader(),
+        };
+        let last_leader = last_leader.filter(|id| lost != Some(*id) && new.replicas.contains(id));
+        new.set_last_known(last_leader, &formerly_in_sync(old, &new, lost));
         if new == *old && !self.restart_leader {
             return None;
         }
@@ -181,9 +184,10 @@ impl<'a> Transition<'a> {
         let mut ranked = Vec::new();
         // If no replica is known to be complete, the last leader has the best chance (KIP-966).
         if self.rules.unclean || new.isr.is_empty() && new.elr.is_empty() {
-            ranked.extend(&new.last_known_elr);
+            ranked.extend(new.last_known_leader());
         }
         if self.rules.unclean {
+            ranked.extend(formerly_in_sync(self.old, new, self.lost));
             // A replica that a reassignment adds may have copied little.
             ranked.extend(new.original_replicas());
             ranked.extend(&new.adding_replicas);
@@ -196,6 +200,19 @@ impl<'a> Transition<'a> {
             && self.new.replicas.contains(&id)
             && self.image.broker(id).is_some_and(|broker| self.new.is_online_on(broker))
     }
+}
+
+/// The replicas that have left the in-sync and eligible sets and still have their logs. The last one to leave comes
+/// first, because it has the most committed records.
+fn formerly_in_sync(
+    old: &PartitionImage,
+    new: &PartitionImage,
+    lost: Option<BrokerId>,
+) -> Vec<BrokerId> {
+    let all = old.isr.iter().chain(&old.elr).copied().chain(old.formerly_in_sync());
+    all.filter(|id| !new.isr.contains(id) && !new.elr.contains(id))
+        .filter(|id| lost != Some(*id) && new.replicas.contains(id))
+        .collect()
 }
 
 /// Runs `change` on each partition of the cluster that `select` picks, and emits the new states.

@@ -189,7 +189,7 @@ pub struct PartitionRecord {
     /// The eligible leader replicas (KIP-966).
     #[prost(int32, repeated, tag = "6")]
     pub elr: ::prost::alloc::vec::Vec<i32>,
-    /// The last known eligible leader, where isr and elr are empty.
+    /// The last leader, if isr is empty. Then -1 - id for each replica that was in sync and still has its log, latest first.
     #[prost(int32, repeated, tag = "7")]
     pub last_known_elr: ::prost::alloc::vec::Vec<i32>,
     /// Replicas that a reassignment adds.

@@ -62,7 +62,7 @@ pub struct PartitionImage {
     pub isr: Vec<BrokerId>,
     /// The eligible leader replicas (KIP-966), a subset of `replicas` without those of `isr`.
     pub elr: Vec<BrokerId>,
-    /// The last leader, where `isr` and `elr` are empty.
+    /// The last leader, if `isr` is empty. Negative entries are no brokers: they rank replicas for an unclean election.
     pub last_known_elr: Vec<BrokerId>,
     /// What a reassignment adds.
     pub adding_replicas: Vec<BrokerId>,
@@ -108,6 +108,24 @@ impl PartitionImage {
     pub fn has_only_copy_on(&self, broker: BrokerId) -> bool {
         self.original_replicas() == [broker]
             && self.isr.iter().chain(&self.elr).all(|&id| id == broker)
+    }
+
+    /// The last leader of a partition that has none, unless that replica has lost its log.
+    #[doc(hidden)]
+    pub fn last_known_leader(&self) -> Option<BrokerId> {
+        self.last_known_elr.iter().copied().find(|id| id.0 >= 0)
+    }
+
+    /// The replicas that have left `isr` and `elr` and still have their logs. The last one to leave comes first.
+    pub(crate) fn formerly_in_sync(&self) -> impl Iterator<Item = BrokerId> {
+        self.last_known_elr.iter().filter(|id| id.0 < 0).map(|id| BrokerId(!id.0))
+    }
+
+    /// Stores both in `last_known_elr`. Former replicas are stored as `-1 - id`, which release 0.1.1 ignores. It would
+    /// take a plain id for the last leader, and elect it without permission.
+    pub(crate) fn set_last_known(&mut self, leader: Option<BrokerId>, former: &[BrokerId]) {
+        let former = former.iter().map(|id| BrokerId(!id.0));
+        self.last_known_elr = leader.into_iter().chain(former).collect();
     }
 
     /// Whether a reassignment runs.

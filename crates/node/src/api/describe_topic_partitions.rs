@@ -179,7 +179,7 @@ fn described(
         replica_nodes: ids(&partition.replicas),
         isr_nodes: ids(&partition.isr),
         eligible_leader_replicas: Some(ids(&partition.elr)),
-        last_known_elr: Some(ids(&partition.last_known_elr)),
+        last_known_elr: Some(ids(partition.last_known_leader().as_slice())),
         offline_replicas: partition.replicas.iter().filter(is_offline).map(|id| id.0).collect(),
         ..DescribeTopicPartitionsResponsePartition::default()
     }
