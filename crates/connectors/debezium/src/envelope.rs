@@ -41,6 +41,28 @@ pub fn source_schema(connector: &str) -> Result<SchemaBuilder, FormatError> {
         .field("ts_ns", optional(Type::Int64)?))
 }
 
+/// A block `source`: the fields of [`source_schema`], and then the database's own.
+pub fn source_block<const OWN: usize>(
+    connector: &'static str,
+    prefix: Value,
+    micros: i64,
+    [snapshot, database, sequence]: [Value; 3],
+    own: [Value; OWN],
+) -> Value {
+    let first = [
+        constant(env!("CARGO_PKG_VERSION")),
+        constant(connector),
+        prefix,
+        (micros / 1000).into(),
+        snapshot,
+        database,
+        sequence,
+        micros.into(),
+        micros.saturating_mul(1000).into(),
+    ];
+    Value::Struct(first.into_iter().chain(own).collect())
+}
+
 /// A text that costs no allocation.
 pub fn constant(text: &'static str) -> Value {
     Value::String(ByteString::from_static(text))

@@ -44,6 +44,8 @@ pub mod settings;
 #[doc(hidden)]
 pub mod table;
 #[doc(hidden)]
+pub mod task;
+#[doc(hidden)]
 pub mod transaction;
 
 use headwater_formats::{FormatError, Schema, SchemaBuilder, Type};

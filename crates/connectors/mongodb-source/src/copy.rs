@@ -3,10 +3,6 @@
 use headwater_mongodb::server::{Cursor, Fault, Name, REPLY_DOCUMENTS_MAX, Server};
 use mongodb::bson::{Document, doc};
 
-/// A batch is sent when it has this many records, or this many bytes of the server's documents.
-pub(crate) const BATCH_RECORDS_MAX: usize = 512;
-pub(crate) const BATCH_BYTES_MAX: usize = 512 << 10;
-
 /// The number of documents by the server's statistics.
 pub(crate) async fn estimate(server: &Server, name: &Name) -> Result<u64, Fault> {
     let reply = server.command(&name.database, doc! {"count": &name.collection}).await;

@@ -3,7 +3,7 @@
 //! An offset never lies past an event whose records have not been handed over. A task that has stored an offset never
 //! goes on from a later place, unless its mode asks for a new snapshot after a gap.
 
-use crate::copy::{self, BATCH_BYTES_MAX, BATCH_RECORDS_MAX};
+use crate::copy;
 use crate::coverage::Coverage;
 use crate::event::{Event, Start, just_before, token_time};
 use crate::history::History;
@@ -11,6 +11,7 @@ use crate::lookup::Lookups;
 use crate::stream::{Fragments, Watch};
 use headwater_connector::{Batch, Error, Json, Record, SourceContext, async_trait, json};
 use headwater_debezium::envelope::now_nanos;
+use headwater_debezium::task::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX};
 use headwater_mongodb::login::Login;
 use headwater_mongodb::server::{Fault, Name, Reply, Server};
 use mongodb::bson::{Document, RawDocument, RawDocumentBuf, Timestamp};

@@ -9,10 +9,11 @@ use crate::permissions;
 use crate::position::{Place, Position};
 use crate::schema::Schema;
 use crate::settings::Locking;
-use crate::task::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, Provenance, Task};
+use crate::task::{Provenance, Task};
 use crate::values::Origin;
 use headwater_connector::{Error, Json, Record, json};
 use headwater_debezium::envelope::{Change, Emitter, snapshot_mark};
+use headwater_debezium::task::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX};
 use headwater_mysql::{Fault, Session, quote_name};
 use std::collections::BTreeMap;
 

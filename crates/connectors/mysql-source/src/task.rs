@@ -8,19 +8,13 @@ use crate::position::Place;
 use crate::server::Server;
 use crate::settings::Config;
 use headwater_connector::{Batch, Error, Json, Record, SourceContext};
-use headwater_debezium::envelope::{constant, now_nanos, source_schema};
+use headwater_debezium::envelope::{now_nanos, source_block, source_schema};
+use headwater_debezium::task::Warnings;
 use headwater_debezium::{optional, required};
 use headwater_formats::{Schema, Type, Value};
 use headwater_mysql::{Fault, Session};
-use parking_lot::Mutex;
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-/// A batch is sent when it has this many records, or this many bytes of the server's rows.
-pub(crate) const BATCH_RECORDS_MAX: usize = 512;
-pub(crate) const BATCH_BYTES_MAX: usize = 512 << 10;
-/// The status shows no more warnings about tables and columns.
-const WARNINGS_MAX: usize = 20;
 /// The time between two looks at the offset that Kafka has stored.
 pub(crate) const STORED_POLL: Duration = Duration::from_millis(20);
 const NO_TABLE: &str = "the user sees no captured table: check the lists and the permission SELECT";
@@ -31,7 +25,7 @@ pub(crate) struct Task<'a> {
     pub server: Server,
     pub charsets: Charsets,
     pub source_schema: Schema,
-    warnings: Mutex<BTreeSet<String>>,
+    warnings: Warnings<'a>,
 }
 
 /// The facts of an event or a snapshot that each of its records has.
@@ -68,7 +62,8 @@ impl<'a> Task<'a> {
             .field("query", optional(Type::String)?)
             .build()?;
         let (server, charsets) = (Server::read(session).await?, Charsets::read(session).await?);
-        Ok(Self { config, context, server, charsets, source_schema, warnings: Mutex::default() })
+        let warnings = Warnings::new(context);
+        Ok(Self { config, context, server, charsets, source_schema, warnings })
     }
 
     pub(crate) async fn connect(&self) -> Result<Session, Fault> {
@@ -101,17 +96,7 @@ impl<'a> Task<'a> {
 
     /// Logs a warning once, and shows it in the status.
     pub(crate) fn warn(&self, warning: String) {
-        let mut warnings = self.warnings.lock();
-        if warnings.len() < WARNINGS_MAX && !warnings.contains(&warning) {
-            tracing::warn!(connector = self.context.name(), "{warning}");
-            warnings.insert(warning);
-            self.show(&warnings);
-        }
-    }
-
-    fn show(&self, warnings: &BTreeSet<String>) {
-        let all = (!warnings.is_empty()).then(|| Json::from_iter(warnings.iter().cloned()));
-        self.context.progress().set("table_warnings", all);
+        self.warnings.add(warning);
     }
 
     pub(crate) fn note_no_table(&self) {
@@ -120,10 +105,7 @@ impl<'a> Task<'a> {
 
     /// A captured table has appeared in the log.
     pub(crate) fn note_table(&self) {
-        let mut warnings = self.warnings.lock();
-        if warnings.remove(NO_TABLE) {
-            self.show(&warnings);
-        }
+        self.warnings.remove(NO_TABLE);
     }
 
     /// The log has a change that no record can show.
@@ -140,19 +122,7 @@ impl<'a> Task<'a> {
 
     /// A column has a value that its field cannot hold.
     pub(crate) fn bad_value(&self, table: &Name, column: &str) -> Result<(), Error> {
-        let common = &self.config.common;
-        let fact = format!(
-            "the field of {table}.{column} cannot hold a value, such as a TIME beyond a day"
-        );
-        if common.fails_on_bad_values {
-            return Err(Error::fatal(format!(
-                "{fact}: exclude the column, or change its handling mode"
-            )));
-        }
-        if common.warns_of_bad_values {
-            self.warn(format!("{fact}; the record has null"));
-        }
-        Ok(())
+        self.warnings.bad_value(&self.config.common, table, column, "a TIME beyond a day")
     }
 
     /// The block `source` of a record. `row` is the place of the row in its event.
@@ -164,16 +134,7 @@ impl<'a> Task<'a> {
         row: u64,
     ) -> Value {
         let [database, table] = names.clone();
-        Value::Struct(vec![
-            constant(env!("CARGO_PKG_VERSION")),
-            constant(self.config.connector),
-            self.config.common.prefix.clone().into(),
-            (from.micros / 1000).into(),
-            snapshot,
-            database,
-            Value::Null,
-            from.micros.into(),
-            from.micros.saturating_mul(1000).into(),
+        let own = [
             table,
             i64::from(from.server).into(),
             from.gtid.clone(),
@@ -182,6 +143,8 @@ impl<'a> Task<'a> {
             (row as i32).into(),
             from.thread.clone(),
             from.query.clone(),
-        ])
+        ];
+        let (connector, prefix) = (self.config.connector, self.config.common.prefix.clone().into());
+        source_block(connector, prefix, from.micros, [snapshot, database, Value::Null], own)
     }
 }

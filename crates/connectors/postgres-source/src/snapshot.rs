@@ -8,12 +8,13 @@ use crate::fields::{Cell, malformed};
 use crate::layout::Layout;
 use crate::pgoutput::Relation;
 use crate::position::Position;
-use crate::task::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX, CONNECTOR, Origin, Task};
+use crate::task::{CONNECTOR, Origin, Task};
 use crate::types::Types;
 use crate::wire::{Answer, Wire, has_state};
 use crate::{partitions, rights, slot, watch};
 use headwater_connector::{Error, Record, json};
 use headwater_debezium::envelope::{Change, Emitter, now_nanos, snapshot_mark};
+use headwater_debezium::task::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX};
 use headwater_postgres::{quote_name, quote_text};
 use std::time::Duration;
 

@@ -12,22 +12,17 @@ use crate::watch::{self, Phase};
 use crate::wire::{Wire, has_state};
 use crate::{audit, publication, rights, slot, snapshot, stream};
 use headwater_connector::{Batch, Error, Json, Record, SourceContext};
-use headwater_debezium::envelope::{constant, now_nanos, source_schema};
+use headwater_debezium::envelope::{now_nanos, source_block, source_schema};
 use headwater_debezium::incremental::{Incremental, MARK};
+use headwater_debezium::task::Warnings;
 use headwater_debezium::{optional, required};
 use headwater_formats::{Schema, Type, Value};
 use parking_lot::Mutex;
-use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::time::sleep;
 
 /// The value of `source.connector`.
 pub(crate) const CONNECTOR: &str = "postgresql";
-/// A batch is sent when it has this many records, or this many bytes of the server's rows.
-pub(crate) const BATCH_RECORDS_MAX: usize = 512;
-pub(crate) const BATCH_BYTES_MAX: usize = 512 << 10;
-/// The status shows no more warnings about tables and columns.
-const WARNINGS_MAX: usize = 20;
 
 pub(crate) struct Task<'a> {
     pub config: &'a Config,
@@ -46,18 +41,11 @@ pub(crate) struct Task<'a> {
     /// The newest position in the log that the records so far depend on.
     newest_lsn: AtomicU64,
     database: Value,
-    warnings: Mutex<Warnings>,
+    warnings: Warnings<'a>,
+    /// The warnings of the last audit.
+    of_audit: Mutex<Vec<String>>,
     /// A connection for the catalogue, between its uses.
     spare: Mutex<Option<Wire>>,
-}
-
-#[derive(Default)]
-struct Warnings {
-    /// They stay until the task ends.
-    lasting: BTreeSet<String>,
-    /// The next audit replaces them.
-    of_audit: Vec<String>,
-    of_gaps: Option<String>,
 }
 
 /// The facts of a transaction or a snapshot that each of its records has.
@@ -95,7 +83,8 @@ impl<'a> Task<'a> {
             stamper: tokio::sync::Mutex::default(),
             newest_lsn: AtomicU64::new(0),
             database: config.target.database.as_str().into(),
-            warnings: Mutex::default(),
+            warnings: Warnings::new(context),
+            of_audit: Mutex::default(),
             spare: Mutex::default(),
         })
     }
@@ -301,12 +290,7 @@ impl<'a> Task<'a> {
 
     /// Logs a warning once, and shows it in the status.
     pub(crate) fn warn(&self, warning: String) {
-        let mut warnings = self.warnings.lock();
-        if warnings.lasting.len() < WARNINGS_MAX && !warnings.lasting.contains(&warning) {
-            tracing::warn!(connector = self.context.name(), "{warning}");
-            warnings.lasting.insert(warning);
-            self.show(&warnings);
-        }
+        self.warnings.add(warning);
     }
 
     /// Shows the gaps, and the warnings of a new audit if there is one.
@@ -318,15 +302,11 @@ impl<'a> Task<'a> {
                  sends missed deletes"
             )
         });
-        let mut warnings = self.warnings.lock();
-        let of_audit = of_audit.unwrap_or_else(|| warnings.of_audit.clone());
-        for warning in of_audit.iter().chain(&of_gaps) {
-            if !warnings.of_audit.iter().chain(&warnings.of_gaps).any(|old| old == warning) {
-                tracing::warn!(connector = self.context.name(), "{warning}");
-            }
+        let mut last = self.of_audit.lock();
+        if let Some(of_audit) = of_audit {
+            *last = of_audit;
         }
-        (warnings.of_audit, warnings.of_gaps) = (of_audit, of_gaps);
-        self.show(&warnings);
+        self.warnings.set_current(of_gaps.into_iter().chain(last.iter().cloned()).collect());
     }
 
     /// A snapshot has sent all rows of the table.
@@ -337,27 +317,10 @@ impl<'a> Task<'a> {
         }
     }
 
-    fn show(&self, Warnings { lasting, of_audit, of_gaps }: &Warnings) {
-        let all: Vec<_> = of_gaps.iter().chain(of_audit).chain(lasting).cloned().collect();
-        self.context.progress().set("table_warnings", (!all.is_empty()).then_some(all));
-    }
-
     /// A column has a value that its field cannot hold.
     pub(crate) fn bad_value(&self, table: &str, column: &str) -> Result<(), Error> {
-        let common = &self.config.common;
-        let fact = format!(
-            "the field of {table}.{column} cannot hold a value, such as NaN in a precise decimal, an array of \
-             several dimensions, or a large value that the log lacks"
-        );
-        if common.fails_on_bad_values {
-            return Err(Error::fatal(format!(
-                "{fact}: exclude the column, or change its handling mode"
-            )));
-        }
-        if common.warns_of_bad_values {
-            self.warn(format!("{fact}; the record has null"));
-        }
-        Ok(())
+        let examples = "NaN in a precise decimal, an array of several dimensions, or a large value that the log lacks";
+        self.warnings.bad_value(&self.config.common, table, column, examples)
     }
 
     /// The block `source` of a record. `commit` is the end of the transaction before.
@@ -377,16 +340,7 @@ impl<'a> Task<'a> {
         let lsn = (snapshot.as_str() != Some(MARK)).then_some(lsn.cast_signed());
         let [schema, table] = names.clone();
         let (remote, remote_lsn) = origin.remote.clone().unzip();
-        Value::Struct(vec![
-            constant(env!("CARGO_PKG_VERSION")),
-            constant(CONNECTOR),
-            self.config.common.prefix.clone().into(),
-            (origin.micros / 1000).into(),
-            snapshot,
-            self.database.clone(),
-            sequence.into(),
-            origin.micros.into(),
-            origin.micros.saturating_mul(1000).into(),
+        let own = [
             schema,
             table,
             origin.xid.into(),
@@ -394,6 +348,8 @@ impl<'a> Task<'a> {
             Value::Null,
             remote.into(),
             remote_lsn.into(),
-        ])
+        ];
+        let first = [snapshot, self.database.clone(), sequence.into()];
+        source_block(CONNECTOR, self.config.common.prefix.clone().into(), origin.micros, first, own)
     }
 }

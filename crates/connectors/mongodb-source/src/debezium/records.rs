@@ -5,7 +5,7 @@ use super::fields::Fields;
 use crate::event::Event;
 use crate::print::{Mode, Style};
 use headwater_connector::{ByteString, Data, Error, Record};
-use headwater_debezium::envelope::{constant, now_nanos, source_schema};
+use headwater_debezium::envelope::{constant, now_nanos, source_block, source_schema};
 use headwater_debezium::{named, optional, required, transaction};
 use headwater_formats::{Schema, SchemaBuilder, Type, Value};
 use headwater_mongodb::server::{Name, malformed};
@@ -124,22 +124,11 @@ impl Collection {
         };
         let [prefix, database, collection] = self.names.clone();
         let (session, number) = origin.transaction.unzip();
-        let source = Value::Struct(vec![
-            constant(env!("CARGO_PKG_VERSION")),
-            constant(CONNECTOR),
-            prefix,
-            origin.millis.into(),
-            origin.mark,
-            database,
-            Value::Null,
-            origin.millis.saturating_mul(1000).into(),
-            origin.millis.saturating_mul(1_000_000).into(),
-            collection,
-            origin.ord.into(),
-            session.into(),
-            number.into(),
-            origin.wall_ms.into(),
-        ]);
+        let own =
+            [collection, origin.ord.into(), session.into(), number.into(), origin.wall_ms.into()];
+        let micros = origin.millis.saturating_mul(1000);
+        let source =
+            source_block(CONNECTOR, prefix, micros, [origin.mark, database, Value::Null], own);
         let now = (now_nanos() / 1_000_000).into();
         let value = vec![before, after, update, source, constant(operation), now, transaction];
         Ok(Record::new(

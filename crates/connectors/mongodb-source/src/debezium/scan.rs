@@ -3,13 +3,14 @@
 use super::config::Config;
 use super::offset;
 use super::records::Collection;
-use crate::copy::{self, BATCH_BYTES_MAX, BATCH_RECORDS_MAX};
+use crate::copy;
 use crate::event::{Start, token_time};
 use crate::reader::{Snapshot, Stored};
 use crate::stream::connect;
 use headwater_connector::Difference::{Different, Extra, Missing};
 use headwater_connector::{Batch, Error, ScanContext, ScanTable, Watermark};
 use headwater_debezium::scan::{self, Initial};
+use headwater_debezium::task::{BATCH_BYTES_MAX, BATCH_RECORDS_MAX};
 use headwater_mongodb::server::{Fault, Name};
 
 pub(super) async fn run(config: &Config, context: &dyn ScanContext) -> Result<Watermark, Fault> {
