@@ -1,15 +1,12 @@
 //! A stand-in for the worker, which keeps a source's records and its offset in memory.
 
+use super::{POLL, until};
 use crate::{
     Batch, Error, Json, Progress, Record, ScanContext, ScanTable, Settings, SignalRecord,
     SignalTopic, Source, SourceContext, Watermark,
 };
 use async_trait::async_trait;
 use parking_lot::Mutex;
-use std::time::Duration;
-
-/// The time between two looks at [`Recorded::batches_left`].
-const POLL: Duration = Duration::from_millis(20);
 
 /// A [`SourceContext`] for a source with one partition.
 #[derive(Debug, Default)]
@@ -76,6 +73,29 @@ impl Recorder {
         context.at_start.lock().clone_from(&self.state.lock().offset);
         let watermark = source.scan(settings, &context).await?;
         Ok(Scanned { records: context.take(), tables: context.tables.into_inner(), watermark })
+    }
+
+    /// From this call on, `send` takes only so many batches with records. The future ends when `send` waits, or with `end`.
+    pub fn cut(&self, batches: usize, end: impl Future<Output = ()>) -> impl Future<Output = ()> {
+        self.state.lock().batches_left = Some(batches);
+        async move {
+            tokio::select! {
+                () = self.until_send_waits() => {}
+                () = end => {}
+            }
+        }
+    }
+
+    /// Lifts the limit of [`cut`](Self::cut), and tells whether the task had reached it.
+    pub fn end_cut(&self) -> bool {
+        let mut state = self.state.lock();
+        state.batches_left = None;
+        state.is_waiting
+    }
+
+    /// Waits until the task has used up [`Recorded::batches_left`].
+    pub async fn until_send_waits(&self) {
+        until("send waits", async || self.state.lock().is_waiting).await;
     }
 
     /// Appends a record to the topic for signals. `key` is the connector's `topic.prefix`.

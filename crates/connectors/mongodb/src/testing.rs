@@ -1,15 +1,11 @@
 //! A real server with a client, for the tests of the connectors.
 
-#![expect(clippy::unwrap_used, clippy::panic, reason = "only tests use it")]
+#![expect(clippy::unwrap_used, reason = "only tests use it")]
 
-use headwater_connector::testing::Server;
+use headwater_connector::testing::{Server, until};
 use mongodb::Client;
 use mongodb::bson::{Document, doc};
 use std::os::unix::fs::PermissionsExt;
-use std::time::Duration;
-
-pub const PATIENCE: Duration = Duration::from_secs(300);
-const POLL: Duration = Duration::from_millis(20);
 
 pub struct Database {
     pub server: Server,
@@ -86,14 +82,4 @@ impl Database {
 pub fn uri(server: &Server, login: &str, options: &str) -> String {
     let timeouts = "serverSelectionTimeoutMS=300000&connectTimeoutMS=300000";
     format!("mongodb://{login}127.0.0.1:{}/?{timeouts}{options}", server.port())
-}
-
-pub async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        let mut pace = tokio::time::interval(POLL);
-        while !is_true().await {
-            pace.tick().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("never true: {what}"));
 }

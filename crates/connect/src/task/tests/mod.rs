@@ -16,15 +16,14 @@ use connectors::{Numbers, Table};
 use headwater_broker::testing::TestBroker;
 use headwater_client::AdminClient;
 use headwater_client::admin::{CreateTopics, ListOffsets, NewTopic, OffsetSpec, PartitionKey};
+use headwater_connector::testing::{PATIENCE, until};
 use headwater_connector::{Json, Properties};
 use headwater_consumer::{Consumer, Record, StartAt};
 use headwater_producer::{Producer, ProducerConfig};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
-
-const PATIENCE: Duration = Duration::from_secs(180);
+use tokio::time::timeout;
 
 const WORKER: &str = "offset.flush.interval.ms=20 task.shutdown.graceful.timeout.ms=150000
     offset.flush.timeout.ms=75000 request.timeout.ms=75000
@@ -34,15 +33,6 @@ const WORKER: &str = "offset.flush.interval.ms=20 task.shutdown.graceful.timeout
 pub(super) fn properties(lines: &str) -> Properties {
     let pairs = lines.split_whitespace().filter_map(|line| line.split_once('='));
     pairs.map(|(name, value)| (name.to_owned(), value.to_owned())).collect()
-}
-
-async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        while !is_true().await {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    assert!(timeout(PATIENCE, wait).await.is_ok(), "not in time: {what}");
 }
 
 struct Rig {

@@ -1,6 +1,7 @@
 //! One server of each kind, which the tests use in turn, and a stand-in for the worker.
 
-use headwater_connector::testing::Server;
+pub use headwater_connector::testing::until;
+use headwater_connector::testing::{PATIENCE, POLL, Server};
 use headwater_connector::{
     Batch, Connector, Error, Json, Progress, Properties, Record, Settings, Source, SourceContext,
     async_trait,
@@ -10,13 +11,10 @@ use headwater_jdbc::{Target, Url};
 use headwater_jdbc_source::JdbcSource;
 use mysql_async::prelude::Queryable;
 use std::collections::BTreeMap;
-use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard};
 use tokio_postgres::SimpleQueryMessage;
 
 pub const ALL: [&str; 3] = ["postgres", "mysql", "mariadb"];
-const PATIENCE: Duration = Duration::from_secs(120);
-const POLL: Duration = Duration::from_millis(20);
 
 static SERVERS: [Mutex<Option<Server>>; 3] = [const { Mutex::const_new(None) }; 3];
 
@@ -149,16 +147,6 @@ fn sorted(mut names: Vec<String>) -> String {
     names.join(" ")
 }
 
-pub async fn until(what: &str, is_true: impl Fn() -> bool) {
-    let wait = async {
-        let mut pace = tokio::time::interval(POLL);
-        while !is_true() {
-            pace.tick().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("never true: {what}"));
-}
-
 #[derive(Default)]
 pub struct Worker {
     config: Properties,
@@ -224,7 +212,7 @@ impl Worker {
     }
 
     pub async fn warns(&self, part: &str) {
-        until(part, || self.warning().contains(part)).await;
+        until(part, async || self.warning().contains(part)).await;
     }
 
     /// The records as the JSON converter writes them, with their schemas.
@@ -250,7 +238,7 @@ impl Worker {
     }
 
     pub async fn has(&self, count: usize) {
-        until(&format!("{count} records"), || self.state.lock().records.len() >= count).await;
+        until(&format!("{count} records"), async || self.state.lock().records.len() >= count).await;
     }
 
     /// Waits for as many records as there are names, and compares them.
@@ -285,7 +273,10 @@ impl SourceContext for Worker {
             state.is_waiting = state.batches_left.is_some_and(|left| left < cost);
             !state.is_waiting
         };
-        until("the test takes a batch", may_go_on).await;
+        let mut pace = tokio::time::interval(POLL);
+        while !may_go_on() {
+            pace.tick().await;
+        }
         let state = &mut *self.state.lock();
         state.batches_left = state.batches_left.map(|left| left - cost);
         state.pending.extend(batch.records);

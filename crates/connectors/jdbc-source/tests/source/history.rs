@@ -70,7 +70,7 @@ async fn an_old_row_that_enters_a_view_only_gives_a_warning() {
         db.run("update t set name = 'old' where id = 1").await;
         let has_anchor =
             |id: i64| worker.state.lock().offsets.values().any(|it| it["anchor_id"] == id);
-        worker.during(until("the older anchor", || has_anchor(1))).await;
+        worker.during(until("the older anchor", async || has_anchor(1))).await;
         db.run("update t set name = 'a' where id = 2").await;
         db.insert("t", "b").await;
         worker.during(worker.gets("a b")).await;

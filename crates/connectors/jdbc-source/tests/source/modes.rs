@@ -24,7 +24,9 @@ async fn a_restart_after_any_batch_loses_and_repeats_nothing() {
             let (mut runs, is_done) = (0, || worker.state.lock().records.len() >= rows.len());
             while !is_done() {
                 worker.state.lock().batches_left = Some(4);
-                worker.during(until("a cut", || is_done() || worker.state.lock().is_waiting)).await;
+                worker
+                    .during(until("a cut", async || is_done() || worker.state.lock().is_waiting))
+                    .await;
                 runs += 1;
             }
             assert_eq!((worker.names(), runs > 1), (names.clone(), true), "{kind} {mode}");
@@ -89,10 +91,10 @@ async fn tasks_share_the_tables_and_notice_new_ones() {
             db.create(table).await;
             db.insert(table, table).await;
         }
-        until("four records", || count() >= 4).await;
+        until("four records", async || count() >= 4).await;
         db.run("drop table t1").await;
         db.insert("t2", "later").await;
-        until("five records", || count() >= 5).await;
+        until("five records", async || count() >= 5).await;
     };
     first.during(second.during(work)).await;
     assert_eq!([first.names(), second.names()], ["t4", "later t1 t2 t3"]);
@@ -138,7 +140,7 @@ async fn a_start_at_now_does_not_move_with_a_restart() {
     db.run("create table t (name text, at timestamptz not null default now())").await;
     db.insert("t", "before").await;
     let worker = db.worker("timestamp", &[("timestamp.initial", "-1"), ("db.timezone", "-08:00")]);
-    worker.during(until("an offset", || !worker.state.lock().offsets.is_empty())).await;
+    worker.during(until("an offset", async || !worker.state.lock().offsets.is_empty())).await;
     db.insert("t", "after").await;
     worker.during(worker.gets("after")).await;
     assert_eq!(worker.warning(), "");
@@ -155,7 +157,7 @@ async fn a_paused_task_holds_no_lock_and_bulk_repeats() {
         let worker = db.worker("bulk", &[]);
         worker.state.lock().batches_left = Some(1);
         let work = async {
-            until("a pause", || worker.state.lock().is_waiting).await;
+            until("a pause", async || worker.state.lock().is_waiting).await;
             db.run(db.either("set lock_timeout = '20s'", "set lock_wait_timeout = 20")).await;
             db.run("truncate table t; insert into t values ('next')").await;
             worker.state.lock().batches_left = None;

@@ -1,10 +1,9 @@
 //! A server, and a task whose records and offsets stay in memory.
 
-use headwater_connector::testing::Recorder;
+use headwater_connector::testing::{PATIENCE, Recorder, during};
+pub use headwater_connector::testing::{json, until};
 use headwater_connector::{Data, Error, Json, Properties, Settings, Source};
-use headwater_formats::json::{JsonCodec, JsonOptions};
-use headwater_mongodb::testing::PATIENCE;
-pub use headwater_mongodb::testing::{Database, until, uri};
+pub use headwater_mongodb::testing::{Database, uri};
 use headwater_mongodb_source::{MongodbEventSource, MongodbSource};
 use mongodb::bson::doc;
 
@@ -42,11 +41,7 @@ impl Task {
 
     /// Runs the task until `work` is done.
     pub async fn during(&self, work: impl Future<Output = ()>) {
-        tokio::select! {
-            biased;
-            outcome = self.run() => panic!("the task ended: {outcome:?}"),
-            () = work => {}
-        }
+        during(self.run(), work).await;
     }
 
     /// The error with which the task stops for good.
@@ -92,19 +87,12 @@ impl Task {
     ///
     /// The records past the last offset are dropped, as an exactly-once worker drops them.
     pub async fn cut_after(&self, batches: usize, end: impl Future<Output = ()>) -> bool {
-        self.recorder.state.lock().batches_left = Some(batches);
-        self.during(async {
-            tokio::select! {
-                () = until("send waits", async || self.recorder.state.lock().is_waiting) => {}
-                () = end => {}
-            }
-        })
-        .await;
+        self.during(self.recorder.cut(batches, end)).await;
+        let is_cut = self.recorder.end_cut();
         let mut state = self.recorder.state.lock();
         let kept = state.records.len() - state.records_past_offset;
         state.records.truncate(kept);
-        state.batches_left = None;
-        state.is_waiting
+        is_cut
     }
 
     /// Takes the values of the records so far, without their schemas. A string is read as JSON.
@@ -129,15 +117,4 @@ impl Task {
         };
         self.recorder.take().iter().filter_map(change).collect()
     }
-}
-
-/// The output of the JSON converter with `replace.null.with.default=false`.
-pub fn json(data: &Data, has_schema: bool) -> Json {
-    let Some(schema) = &data.schema else { return Json::Null };
-    let mut options = JsonOptions::default();
-    options.replace_null_with_default = false;
-    let (codec, mut out) = (JsonCodec::new(schema, options), Vec::new());
-    let encode = if has_schema { JsonCodec::encode_envelope } else { JsonCodec::encode };
-    encode(&codec, &data.value, &mut out).unwrap();
-    serde_json::from_slice(&out).unwrap()
 }

@@ -1,20 +1,17 @@
 //! One server of each kind, which the tests use in turn, and a task beside it.
 
 use crate::context::{Context, Pages};
-use headwater_connector::testing::Recorder;
-use headwater_connector::{Connector, Data, Error, Json, Properties, Settings, Source, json};
-use headwater_formats::json::{JsonCodec, JsonOptions};
+use headwater_connector::testing::{PATIENCE, Recorder, during};
+pub use headwater_connector::testing::{encode, json, until};
+use headwater_connector::{Connector, Error, Json, Properties, Settings, Source, json};
 use headwater_mysql::testing::Server;
 use headwater_mysql_source::MysqlSource;
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, Row};
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::time::Duration;
 use tokio::sync::{Mutex, MutexGuard};
 
 pub const BOTH: [&str; 2] = ["mysql", "mariadb"];
-const PATIENCE: Duration = Duration::from_secs(300);
-const POLL: Duration = Duration::from_millis(20);
 
 /// Each kind has a server for all tests, and a pair for replication.
 static SERVERS: [Mutex<Option<Server>>; 6] = [const { Mutex::const_new(None) }; 6];
@@ -129,16 +126,6 @@ pub fn numbers(count: usize) -> String {
     )
 }
 
-pub async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        let mut pace = tokio::time::interval(POLL);
-        while !is_true().await {
-            pace.tick().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("never true: {what}"));
-}
-
 #[derive(Default)]
 pub struct Worker {
     config: Properties,
@@ -166,11 +153,7 @@ impl Worker {
 
     /// Runs a task until `work` is done.
     pub async fn during(&self, work: impl Future<Output = ()>) {
-        tokio::select! {
-            biased;
-            outcome = self.run() => panic!("the task ended: {outcome:?}"),
-            () = work => {}
-        }
+        during(self.run(), work).await;
     }
 
     /// Runs a task that must stop for good, with `part` in its error.
@@ -209,17 +192,8 @@ impl Worker {
 
     /// Runs a task, and stops it after one batch with records. Returns false if it caught up before.
     pub async fn cut(&self, database: &Database) -> bool {
-        self.recorder.state.lock().batches_left = Some(1);
-        self.during(async {
-            tokio::select! {
-                () = until("send waits", async || self.recorder.state.lock().is_waiting) => {}
-                () = self.catch_up(database) => {}
-            }
-        })
-        .await;
-        let mut state = self.recorder.state.lock();
-        state.batches_left = None;
-        state.is_waiting
+        self.during(self.recorder.cut(1, self.catch_up(database))).await;
+        self.recorder.end_cut()
     }
 
     /// Takes the values of the records so far, without their schemas.
@@ -234,19 +208,4 @@ impl Worker {
             .map(|it| json!([it["op"], it[if it["op"] == "d" { "before" } else { "after" }]]))
             .collect()
     }
-}
-
-/// The bytes of the JSON converter with `replace.null.with.default=false`.
-pub fn encode(data: &Data, has_schema: bool) -> Vec<u8> {
-    let Some(schema) = &data.schema else { return b"null".to_vec() };
-    let mut options = JsonOptions::default();
-    options.replace_null_with_default = false;
-    let (codec, mut out) = (JsonCodec::new(schema, options), Vec::new());
-    let encode = if has_schema { JsonCodec::encode_envelope } else { JsonCodec::encode };
-    encode(&codec, &data.value, &mut out).unwrap();
-    out
-}
-
-pub fn json(data: &Data, has_schema: bool) -> Json {
-    serde_json::from_slice(&encode(data, has_schema)).unwrap()
 }

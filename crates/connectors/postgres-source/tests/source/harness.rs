@@ -4,20 +4,16 @@
 //! a task ends only when the server has ended all sessions of that task.
 
 use futures_util::future::select_all;
-use headwater_connector::testing::{Recorder, Scanned};
-use headwater_connector::{Connector, Data, Error, Finding, Json, Properties, Settings};
-use headwater_formats::json::{JsonCodec, JsonOptions};
+use headwater_connector::testing::{PATIENCE, Recorder, Scanned, during};
+pub use headwater_connector::testing::{encode, json, until};
+use headwater_connector::{Connector, Error, Finding, Json, Properties, Settings};
 use headwater_postgres::testing::Server;
 use headwater_postgres_source::PostgresSource;
 use std::cell::RefCell;
 use std::ops::Deref;
 use std::process::Command;
 use std::rc::Rc;
-use std::time::Duration;
 use tokio_postgres::{Client, SimpleQueryMessage};
-
-const PATIENCE: Duration = Duration::from_secs(300);
-const POLL: Duration = Duration::from_millis(20);
 
 pub struct Database {
     pub server: Server,
@@ -144,16 +140,6 @@ pub fn assert_says(text: &str, parts: &[&str]) {
     assert!(parts.iter().all(|part| text.contains(part)), "{text}");
 }
 
-pub async fn until(what: &str, mut is_true: impl AsyncFnMut() -> bool) {
-    let wait = async {
-        let mut pace = tokio::time::interval(POLL);
-        while !is_true().await {
-            pace.tick().await;
-        }
-    };
-    tokio::time::timeout(PATIENCE, wait).await.unwrap_or_else(|_| panic!("never true: {what}"));
-}
-
 /// A busy machine may keep a login from ending in time. A real worker tries again too.
 fn is_late_login(error: &str) -> bool {
     error.contains("the login in time") || error.contains("(timed out)")
@@ -176,11 +162,7 @@ impl Deref for Worker<'_> {
 /// Runs the tasks of these workers until `work` is done.
 pub async fn during_all(workers: &[&Worker<'_>], work: impl Future<Output = ()>) {
     let tasks = select_all(workers.iter().map(|worker| Box::pin(worker.task())));
-    tokio::select! {
-        biased;
-        (outcome, ..) = tasks => panic!("a task ended: {outcome:?}"),
-        () = work => {}
-    }
+    during(async { tasks.await.0 }, work).await;
     workers[0].database.until_tasks_have_left().await;
 }
 
@@ -238,10 +220,6 @@ impl Worker<'_> {
         .await;
     }
 
-    pub async fn until_send_waits(&self) {
-        until("send waits", async || self.state.lock().is_waiting).await;
-    }
-
     /// Runs a task until it has caught up.
     pub async fn drain(&self) {
         self.during(self.catch_up()).await;
@@ -249,17 +227,8 @@ impl Worker<'_> {
 
     /// Runs a task, and stops it after so many batches with records. Returns false if it caught up before.
     pub async fn cut_after(&self, batches: usize) -> bool {
-        self.state.lock().batches_left = Some(batches);
-        self.during(async {
-            tokio::select! {
-                () = self.until_send_waits() => {}
-                () = self.catch_up() => {}
-            }
-        })
-        .await;
-        let mut state = self.state.lock();
-        state.batches_left = None;
-        state.is_waiting
+        self.during(self.cut(batches, self.catch_up())).await;
+        self.end_cut()
     }
 
     pub async fn scan(&self) -> Scanned {
@@ -289,19 +258,4 @@ impl Worker<'_> {
     pub fn take_values(&self) -> Vec<Json> {
         self.take().iter().map(|record| json(&record.value, false)).collect()
     }
-}
-
-/// The bytes of the JSON converter with `replace.null.with.default=false`.
-pub fn encode(data: &Data, has_schema: bool) -> Vec<u8> {
-    let Some(schema) = &data.schema else { return b"null".to_vec() };
-    let mut options = JsonOptions::default();
-    options.replace_null_with_default = false;
-    let (codec, mut out) = (JsonCodec::new(schema, options), Vec::new());
-    let encode = if has_schema { JsonCodec::encode_envelope } else { JsonCodec::encode };
-    encode(&codec, &data.value, &mut out).unwrap();
-    out
-}
-
-pub fn json(data: &Data, has_schema: bool) -> Json {
-    serde_json::from_slice(&encode(data, has_schema)).unwrap()
 }
