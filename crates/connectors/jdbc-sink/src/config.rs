@@ -2,9 +2,8 @@
 
 use crate::database::{Dialect, TableName};
 use headwater_connector::{Finding, Setting, Settings};
-use headwater_jdbc::{
-    DIALECT, DRIVER_OPTIONS, PASSWORD, SSL_PASSWORD, Target, URL, USER, Url, finding,
-};
+use headwater_jdbc::{CONNECTION, Target, Url, finding};
+use std::sync::LazyLock;
 
 const MODE: Setting = Setting::text("insert.mode", "The statement for a record.")
     .or("insert")
@@ -99,13 +98,9 @@ const OFFSETS: Setting =
     Setting::text("offsets.table", "The table for the offsets, as `table` or `schema.table`.")
         .or("headwater_sink_offsets");
 
-pub(crate) const SETTINGS: &[Setting] = &[
-    URL,
-    USER,
-    PASSWORD,
-    SSL_PASSWORD,
-    DRIVER_OPTIONS,
-    DIALECT,
+pub(crate) static SETTINGS: LazyLock<Vec<Setting>> = LazyLock::new(|| [CONNECTION, OWN].concat());
+
+const OWN: &[Setting] = &[
     MODE,
     DELETES,
     TRUNCATES,
@@ -132,8 +127,6 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting::refused("collection.table.format", "use collection.name.format").or("${table}"),
     Setting::refused("timestamp.fields.list", "use the transform TimestampConverter"),
     Setting::ignored("batch.size"),
-    Setting::ignored("connection.attempts"),
-    Setting::ignored("connection.backoff.ms"),
     Setting::ignored("connection.pool.*"),
     Setting::ignored("connection.provider"),
     Setting::ignored("connection.restart.on.errors"),

@@ -58,7 +58,7 @@ impl Connector for JdbcSink {
     }
 
     fn settings(&self) -> &'static [Setting] {
-        config::SETTINGS
+        &config::SETTINGS
     }
 
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {

@@ -121,7 +121,7 @@ pub(crate) mod tests {
         let base =
             [("connection.url", "jdbc:postgresql://db/shop?user=a"), ("mode", "incrementing")];
         let given = base.iter().chain(more).map(|it| (it.0.to_owned(), it.1.to_owned()));
-        Settings::parse(TABLE, &given.collect()).unwrap()
+        Settings::parse(&TABLE, &given.collect()).unwrap()
     }
 
     #[test]

@@ -62,7 +62,7 @@ impl Connector for JdbcSource {
     }
 
     fn settings(&self) -> &'static [Setting] {
-        settings::TABLE
+        &settings::TABLE
     }
 
     async fn validate(&self, settings: &Settings) -> Vec<Finding> {

@@ -1,7 +1,8 @@
 //! The table of settings.
 
 use headwater_connector::{Kind, Setting};
-use headwater_jdbc::{DIALECT, DRIVER_OPTIONS, PASSWORD, SSL_PASSWORD, URL, USER};
+use headwater_jdbc::CONNECTION;
+use std::sync::LazyLock;
 
 const fn number(name: &'static str, doc: &'static str) -> Setting {
     Setting::new(name, Kind::Long, doc)
@@ -167,13 +168,9 @@ const CREDENTIALS: Setting = Setting::refused(
 )
 .or("io.confluent.connect.jdbc.util.DefaultJdbcCredentialsProvider");
 
-pub(crate) const TABLE: &[Setting] = &[
-    URL,
-    USER,
-    PASSWORD,
-    SSL_PASSWORD,
-    DRIVER_OPTIONS,
-    DIALECT,
+pub(crate) static TABLE: LazyLock<Vec<Setting>> = LazyLock::new(|| [CONNECTION, OWN].concat());
+
+const OWN: &[Setting] = &[
     MODE,
     TOPIC_PREFIX,
     QUERY,
@@ -212,8 +209,6 @@ pub(crate) const TABLE: &[Setting] = &[
     ISOLATION,
     CREDENTIALS,
     // The worker retries a task after a transient error.
-    Setting::ignored("connection.attempts"),
-    Setting::ignored("connection.backoff.ms"),
     Setting::ignored("query.retry.attempts"),
     // The connector quotes the names that the database reports.
     Setting::ignored("quote.sql.identifiers"),

@@ -19,6 +19,6 @@ mod url;
 
 #[doc(hidden)]
 pub use {
-    settings::{DIALECT, DRIVER_OPTIONS, PASSWORD, SSL_PASSWORD, URL, USER, finding},
+    settings::{CONNECTION, URL, USER, finding},
     url::{Target, Url},
 };
