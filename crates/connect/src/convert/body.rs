@@ -1,9 +1,12 @@
 //! The bytes after a record's framing, as Confluent's serializers write them.
 
+use super::{CACHED_MAX, ConvertError};
 use bytes::Bytes;
+use headwater_connector::Data;
 use headwater_formats::framing::BodyForm;
 use headwater_formats::{Codec, FormatError, ProtobufNulls, Value};
 use headwater_registry_client::{ParsedSchema, SchemaType};
+use std::collections::BTreeMap;
 
 pub(super) struct Body {
     codec: Codec,
@@ -32,7 +35,16 @@ impl Body {
         self.codec.encode(value, out).map(|()| self.form.for_record(out, start))
     }
 
-    pub(super) fn decode(&self, body: &Bytes) -> Result<Value, FormatError> {
-        self.codec.decode(&self.form.for_codec(body.clone()))
+    pub(super) fn decode(&self, body: &Bytes) -> Result<Data, ConvertError> {
+        let value = self.codec.decode(&self.form.for_codec(body.clone()))?;
+        Ok(Data::new(self.codec.schema().clone(), value))
     }
+}
+
+/// Adds an entry to a cache of readers. A full cache is emptied first.
+pub(super) fn keep<K: Ord, V>(cache: &mut BTreeMap<K, V>, key: K, value: V) -> &V {
+    if cache.len() >= CACHED_MAX {
+        cache.clear();
+    }
+    cache.entry(key).or_insert(value)
 }

@@ -28,7 +28,7 @@ impl Converter {
         let writer = data.schema.as_ref().and_then(|schema| writers.get(schema, topic));
         let writer = writer.ok_or_else(|| ConvertError::record("the value has no schema"))?;
         let (body, rest) = (&writer.plan.body, bytes.slice(writer.prefix.len()..));
-        Ok(Data::new(body.codec().schema().clone(), body.decode(&rest)?))
+        body.decode(&rest)
     }
 
     /// As [`decode`](Self::decode), but a number in JSON without a schema keeps all its digits.

@@ -1,10 +1,10 @@
 //! Confluent's converters for Avro, Protobuf and JSON Schema, whose schemas are in a registry.
 
 use super::access::need_schema;
-use super::body::Body;
+use super::body::{Body, keep};
 use super::mapping::{Mapping, Spare};
 use super::writer::{Plan, Writer, Writers};
-use super::{CACHED_MAX, ConvertError, Part};
+use super::{ConvertError, Part};
 use crate::task::{Guard, Requirement};
 use bytes::Bytes;
 use headwater_connector::{Data, Finding, Kind, Properties, Setting, Settings};
@@ -146,7 +146,6 @@ pub(super) struct RegistryConverter {
     nulls: ProtobufNulls,
     pub(super) writers: Writers,
     readers: BTreeMap<(SchemaId, Vec<u32>), Body>,
-    /// The format of each schema in `readers`.
     formats: BTreeMap<SchemaId, SchemaType>,
 }
 
@@ -299,26 +298,22 @@ impl RegistryConverter {
         let (id, rest) = framing::read(bytes)?;
         let format = match self.formats.get(&id) {
             Some(format) => *format,
-            None => Box::pin(self.client.schema(id)).await?.schema_type(),
+            None => {
+                let format = Box::pin(self.client.schema(id)).await?.schema_type();
+                *keep(&mut self.formats, id, format)
+            }
         };
         let (indexes, body) = match format {
             SchemaType::Protobuf => framing::read_indexes(&rest)?,
             _ => (Vec::new(), rest),
         };
         let key = (id, indexes);
-        let reader = match self.readers.get(&key) {
-            Some(reader) => reader,
-            None => {
-                let parsed = Box::pin(self.schema(id, topic)).await?;
-                let reader = Body::new(&parsed, &key.1, self.nulls)?;
-                if self.readers.len() >= CACHED_MAX {
-                    (self.readers, self.formats) = Default::default();
-                }
-                self.formats.insert(id, format);
-                &*self.readers.entry(key).or_insert(reader)
-            }
-        };
-        Ok(Data::new(reader.codec().schema().clone(), reader.decode(&body)?))
+        if let Some(reader) = self.readers.get(&key) {
+            return reader.decode(&body);
+        }
+        let parsed = Box::pin(self.schema(id, topic)).await?;
+        let reader = Body::new(&parsed, &key.1, self.nulls)?;
+        keep(&mut self.readers, key, reader).decode(&body)
     }
 }
 

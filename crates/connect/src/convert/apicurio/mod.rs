@@ -4,11 +4,11 @@
 
 mod api;
 
-use super::body::Body;
+use super::body::{Body, keep};
 use super::mapping::{Mapping, Spare};
 use super::registry::{AVRO, flag, only};
 use super::writer::{Plan, Writer, Writers};
-use super::{CACHED_MAX, ConvertError, Part};
+use super::{ConvertError, Part};
 use api::{Api, Artifact, IdKind};
 use bytes::Bytes;
 use headwater_client::ConfigError;
@@ -283,18 +283,12 @@ impl ApicurioConverter {
             }
             _ => return Err(ConvertError::record("the record names no schema of the registry")),
         };
-        let reader = match self.readers.get(&key) {
-            Some(reader) => reader,
-            None => {
-                let parsed = Box::pin(self.api.schema(key.0, key.1)).await?;
-                let reader = Body::new(&parsed, &[], ProtobufNulls::Zero)?;
-                if self.readers.len() >= CACHED_MAX {
-                    self.readers.clear();
-                }
-                &*self.readers.entry(key).or_insert(reader)
-            }
-        };
-        Ok(Data::new(reader.codec().schema().clone(), reader.decode(&body)?))
+        if let Some(reader) = self.readers.get(&key) {
+            return reader.decode(&body);
+        }
+        let parsed = Box::pin(self.api.schema(key.0, key.1)).await?;
+        let reader = Body::new(&parsed, &[], ProtobufNulls::Zero)?;
+        keep(&mut self.readers, key, reader).decode(&body)
     }
 }
 
