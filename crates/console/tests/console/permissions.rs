@@ -2,7 +2,10 @@
 
 use crate::support::*;
 use headwater_client::acl::AclFilter;
-use headwater_client::admin::{AlterGroupOffsets, CommittedOffset, PartitionKey};
+use headwater_client::admin::{
+    AlterConfigs, AlterGroupOffsets, CommittedOffset, ConfigChange, ConfigOperation,
+    ConfigResource, PartitionKey,
+};
 use headwater_console::internal::ROUTES;
 use headwater_producer::{Record, TransactionalProducer};
 use serde_json::{Value, json};
@@ -190,6 +193,28 @@ async fn the_callers_acls_decide_each_call() {
     );
     assert_eq!(audit_lines(r#""set a password" object="user carol" outcome="succeeded""#).len(), 1);
     assert!(audit_lines("not-for-logs").is_empty());
+}
+
+#[tokio::test]
+async fn health_and_a_drain_name_only_the_topics_that_the_user_may_describe() {
+    let site = Site::with_acls();
+    site.fill("orders", &[]).await;
+    site.allow(&[("ops", LOOK), ("owner", SCHEMA)]).await;
+    let console = site.console_as_node(&site.users_file(["ops", "owner"].into_iter())).await;
+    let (ops, owner) = (console.of("ops"), console.of("owner"));
+    let name = "leader.replication.throttled.replicas".to_owned();
+    let throttle = ConfigChange { name, operation: ConfigOperation::Set("*".to_owned()) };
+    let resources = [(ConfigResource::topic("orders"), vec![throttle])].into();
+    let altered = site.admin.alter_configs(AlterConfigs { resources, validate_only: false }).await;
+    assert!(altered.values().all(Result::is_ok), "{altered:?}");
+    for (call, input, mark) in [
+        ("cluster.health", json!({}), "throttled"),
+        ("drain.plan", json!({"broker": 1}), "replica"),
+    ] {
+        eventually(async || owner.call(call, input.clone()).await.1.contains("orders")).await;
+        let text = ops.call(call, input).await.1;
+        assert!(text.contains(mark) && !text.contains("orders"), "{text}");
+    }
 }
 
 #[tokio::test]

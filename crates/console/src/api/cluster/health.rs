@@ -5,7 +5,9 @@ use super::{ANSWER_TIME_MAX, SURVEY_TIME_MAX, own_admin, within};
 use crate::calls::{Calls, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
+use headwater_client::acl::Operation::{Alter, Describe};
 use headwater_client::admin::DescribeCluster;
+use headwater_http::internal::{Permissions, Resource};
 use headwater_operations::cluster::health::{self, Options, Severity};
 use serde::Serialize;
 use std::sync::Arc;
@@ -59,10 +61,9 @@ async fn survey(session: &Session) -> Outcome<Health> {
         within(SURVEY_TIME_MAX, "broker", health::check(&admin, &options)),
         services::troubles(session),
     );
-    let of_cluster = report?.findings.into_iter();
-    let mut findings: Vec<_> = of_cluster
-        .map(|it| Finding::new(it.severity, it.kind, it.message, it.subjects, it.remedy))
-        .collect();
+    let (report, permissions) = (report?, session.permissions().await?);
+    let mut findings: Vec<_> =
+        report.findings.into_iter().map(|it| Finding::shown(it, &permissions)).collect();
     let of_services = [
         (
             "service_not_ready",
@@ -94,7 +95,53 @@ async fn survey(session: &Session) -> Outcome<Health> {
     Ok(Health { is_ok: findings.iter().all(|it| it.severity == Severity::Advice), findings })
 }
 
+/// The subjects of an unlisted kind are only for administrators.
+fn may_see(permissions: &Permissions, kind: &str, subject: &str) -> bool {
+    let before = |ending: &str| subject.rsplit_once(ending).map_or(subject, |it| it.0);
+    let resource = match kind {
+        "broker_down"
+        | "cordoned"
+        | "few_voters"
+        | "log_dir_offline"
+        | "no_quorum"
+        | "separate_clusters"
+        | "shared_address"
+        | "transactions_out_of_service"
+        | "voter_down"
+        | "waits_for_syncs" => Resource::Cluster,
+        "few_replicas"
+        | "one_site_commits"
+        | "one_site_settings"
+        | "registry_absent"
+        | "service_few_replicas"
+        | "throttled" => Resource::Topic(subject),
+        "no_leader"
+        | "not_preferred_leader"
+        | "one_rack"
+        | "reassigning"
+        | "replica_lost"
+        | "under_min_isr"
+        | "under_replicated" => Resource::Topic(before("-")),
+        "connector_failed" => Resource::Connector(before(" (task ")),
+        _ => return permissions.allows(Alter, Resource::Cluster),
+    };
+    permissions.allows(Describe, resource)
+}
+
 impl Finding {
+    /// Counts all subjects, and names only those that the user may see. The remedy may repeat the others.
+    fn shown(mut found: health::Finding, permissions: &Permissions) -> Finding {
+        let count = found.subjects.len();
+        found.subjects.retain(|subject| may_see(permissions, found.kind, subject));
+        if found.subjects.len() < count {
+            found.remedy =
+                "ask an administrator, because your ACLs hide some of the names".to_owned();
+        }
+        let shown =
+            Finding::new(found.severity, found.kind, found.message, found.subjects, found.remedy);
+        Finding { count, ..shown }
+    }
+
     fn new(
         severity: Severity,
         kind: &'static str,

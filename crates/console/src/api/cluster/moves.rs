@@ -9,10 +9,12 @@ use crate::api::changes::until_shown;
 use crate::calls::{Calls, Nothing};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
+use headwater_client::acl::Operation::Describe;
 use headwater_client::{AdminClient, BrokerId};
+use headwater_http::internal::{Permissions, Resource};
 use headwater_operations::cluster::drain;
 use headwater_operations::reassign::{self, Change, Plan, Report, throttle};
-use headwater_operations::{Selection, Status};
+use headwater_operations::{Error, Selection, Status};
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -81,11 +83,17 @@ pub(super) fn add(calls: &mut Calls) {
     calls.read("drain.list", drains);
 }
 
-fn moves(report: Report) -> Moves {
-    let sizes = report.partitions.iter().filter_map(|row| row.bytes_left);
-    let bytes_left = sizes.fold(0, u64::saturating_add);
-    let count = report.partitions.len();
-    let rows = report.partitions.into_iter().take(ROWS_MAX).map(|row| Move {
+/// The bytes that all planned or running moves must still copy.
+fn size(report: &Report) -> u64 {
+    report.partitions.iter().filter_map(|row| row.bytes_left).fold(0, u64::saturating_add)
+}
+
+/// The rows have only the topics that the user may see.
+fn moves(report: Report, permissions: &Permissions) -> Moves {
+    let (count, bytes_left) = (report.partitions.len(), size(&report));
+    let rows = report.partitions.into_iter();
+    let rows = rows.filter(|row| permissions.allows(Describe, Resource::Topic(&row.topic)));
+    let rows = rows.take(ROWS_MAX).map(|row| Move {
         topic: row.topic,
         partition: row.partition,
         from: row.from,
@@ -106,8 +114,17 @@ async fn running(admin: &AdminClient) -> Outcome<Plan> {
     within(SURVEY_TIME_MAX, "active controller", reassign::plan(admin, &all, Change::Running)).await
 }
 
-async fn plan(admin: &AdminClient, broker: i32) -> Outcome<Plan> {
-    within(SURVEY_TIME_MAX, "active controller", drain::plan(admin, BrokerId(broker))).await
+async fn plan(admin: &AdminClient, broker: i32, permissions: &Permissions) -> Outcome<Plan> {
+    let shown = |error: Error| match &error {
+        Error::TooFewBrokers { partition, .. }
+            if !permissions.allows(Describe, Resource::Topic(&partition.topic)) =>
+        {
+            Failure::bad("Too few other brokers can hold the replicas")
+        }
+        _ => Failure::from(error),
+    };
+    let planned = async { drain::plan(admin, BrokerId(broker)).await.map_err(shown) };
+    within(SURVEY_TIME_MAX, "active controller", planned).await
 }
 
 async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Moves> {
@@ -117,7 +134,8 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Moves> {
     if within(ANSWER_TIME_MAX, "active controller", any).await?.is_empty() {
         return Ok(Moves::default());
     }
-    Ok(moves(running(&admin).await?.report()))
+    let permissions = session.permissions().await?;
+    Ok(moves(running(&admin).await?.report(), &permissions))
 }
 
 async fn cancel(session: Arc<Session>, _: Nothing) -> Outcome<usize> {
@@ -145,7 +163,9 @@ async fn unthrottle(session: Arc<Session>, _: Nothing) -> Outcome<()> {
 }
 
 async fn preview(session: Arc<Session>, wanted: DrainWanted) -> Outcome<Moves> {
-    Ok(moves(plan(&own_admin(&session), wanted.broker).await?.report()))
+    let permissions = session.permissions().await?;
+    let plan = plan(&own_admin(&session), wanted.broker, &permissions).await?;
+    Ok(moves(plan.report(), &permissions))
 }
 
 async fn drains(session: Arc<Session>, _: Nothing) -> Outcome<Vec<Drain>> {
@@ -162,7 +182,7 @@ async fn drains(session: Arc<Session>, _: Nothing) -> Outcome<Vec<Drain>> {
 /// Answers once the moves have begun.
 async fn start(session: Arc<Session>, wanted: DrainWanted) -> Outcome<Drain> {
     let (admin, broker) = (own_admin(&session), wanted.broker);
-    let mut plan = plan(&admin, broker).await?.patient(PATIENCE);
+    let mut plan = plan(&admin, broker, &session.permissions().await?).await?.patient(PATIENCE);
     if let Some(rate) = wanted.throttle_kib {
         plan = plan.throttled(i64::from(rate.get()) << 10);
     }
@@ -187,7 +207,8 @@ async fn start(session: Arc<Session>, wanted: DrainWanted) -> Outcome<Drain> {
 }
 
 async fn follow(admin: &AdminClient, plan: Plan, broker: i32, told: watch::Sender<Option<Drain>>) {
-    let Moves { count: partitions, bytes_left: bytes, .. } = moves(plan.report());
+    let planned = plan.report();
+    let (partitions, bytes) = (planned.partitions.len(), size(&planned));
     let (bytes_left, has_ended) = (bytes, false);
     let mut drain =
         Drain { broker, partitions, moved: 0, bytes, bytes_left, has_ended, failure: None };
