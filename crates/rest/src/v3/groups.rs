@@ -147,20 +147,13 @@ struct Lags {
 impl Lags {
     async fn of(call: &Call) -> Outcome<Self> {
         let (group, own) = find(call).await?;
-        let refusal = |error| match error {
-            Error::Admin(cause) => Refusal::from(cause),
-            other => Refusal::new(code::KAFKA, other),
-        };
         let ids = [group.group.clone()];
         let report = lag::describe(&call.shared.admin, &ids).await.map_err(refusal)?;
-        // A sum without some partitions would look better than it is. A deleted topic has no lag.
-        let mut errors = report.errors.into_iter().map(refusal);
-        if let Some(error) = errors.find(|it| it.error_code != code::UNKNOWN_TOPIC_OR_PARTITION) {
-            return Err(error);
-        }
         let rows = report.groups.into_iter().flat_map(|group| group.partitions);
-        let mut rows: Vec<_> =
-            rows.filter(|row| row.lag.is_some() && call.caller.may_describe(&row.topic)).collect();
+        let (mut rows, hidden): (Vec<_>, Vec<_>) =
+            rows.partition(|row| call.caller.may_describe(&row.topic));
+        check_complete(report.errors, &hidden)?;
+        rows.retain(|row| row.lag.is_some());
         rows.sort_by_key(|row| std::cmp::Reverse(row.lag));
         Ok(Self { group, own, rows })
     }
@@ -184,6 +177,24 @@ impl Lags {
             "client_id": client,
         });
         lag_at(&self.own, &row.topic, row.partition).describe("KafkaConsumerLag", fields)
+    }
+}
+
+fn refusal(error: Error) -> Refusal {
+    match error {
+        Error::Admin(cause) => Refusal::from(cause),
+        other => Refusal::new(code::KAFKA, other),
+    }
+}
+
+/// A sum without some partitions would look better than it is. A deleted topic has no lag.
+fn check_complete<T>(errors: Vec<Error>, hidden: &[T]) -> Outcome<()> {
+    let mut errors = errors.into_iter().map(refusal);
+    match errors.find(|it| it.error_code != code::UNKNOWN_TOPIC_OR_PARTITION) {
+        None => Ok(()),
+        Some(error) if hidden.is_empty() => Err(error),
+        // The text may name a topic that the caller may not describe.
+        Some(error) => Err(Refusal::new(error.error_code, "The end of a partition is unknown")),
     }
 }
 
@@ -215,4 +226,18 @@ pub(crate) async fn lag_summary(call: Call) -> Outcome {
         "max_lag_partition": Resource::cluster(&call).topic(&worst.topic).partition(worst.partition).link(),
     });
     Ok(answer(&lags.own.single("lag-summary").describe("KafkaConsumerGroupLagSummary", fields)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_names_no_hidden_topic() {
+        for (hidden, is_named) in [(&[][..], true), (&["secret"][..], false)] {
+            let errors = vec![Error::NoLog(PartitionKey::new("secret", 0))];
+            let error = check_complete(errors, hidden).err().unwrap();
+            assert_eq!(error.message.contains("secret"), is_named);
+        }
+    }
 }
