@@ -26,24 +26,26 @@ pub struct Plugins {
 
 pub async fn list(worker: &Worker<'_>, format: Format) -> Result<(), Failures> {
     let all = worker.get("/connectors?expand=status&expand=info").await?;
-    let row = |(name, entry): (&String, &Value)| {
-        let tasks = items(entry, "/status/tasks");
-        let count = |state: &str| tasks.iter().filter(|it| text(it, "/state") == state).count();
-        json!({
-            "name": name,
-            "type": text(entry, "/info/type"),
-            "state": text(entry, "/status/connector/state"),
-            "tasks": tasks.len(),
-            "running": count("RUNNING"),
-            "failed": count("FAILED"),
-            "class": text(entry, "/info/config/connector.class"),
-        })
-    };
     let rows: Vec<Value> = all.as_object().into_iter().flatten().map(row).collect();
     print(format, &rows, |rows, out| {
         let table = Table::new(["NAME", "TYPE", "STATE", ">TASKS", ">RUNNING", ">FAILED", "CLASS"]);
         let columns = ["/name", "/type", "/state", "/tasks", "/running", "/failed", "/class"];
         write_rows(table, rows, &columns, out)
+    })
+}
+
+/// A caller with only DESCRIBE gets the status without the info.
+fn row((name, entry): (&String, &Value)) -> Value {
+    let tasks = items(entry, "/status/tasks");
+    let count = |state: &str| tasks.iter().filter(|it| text(it, "/state") == state).count();
+    json!({
+        "name": name,
+        "type": text(entry, "/status/type"),
+        "state": text(entry, "/status/connector/state"),
+        "tasks": tasks.len(),
+        "running": count("RUNNING"),
+        "failed": count("FAILED"),
+        "class": text(entry, "/info/config/connector.class"),
     })
 }
 
@@ -149,6 +151,11 @@ impl Plugins {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_row_has_the_type_without_the_config() {
+        assert_eq!(row((&"a".to_owned(), &json!({"status": {"type": "sink"}})))["type"], "sink");
+    }
 
     #[test]
     fn secrets_are_hidden_by_type_by_name_and_in_urls() {
