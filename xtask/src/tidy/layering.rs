@@ -131,6 +131,7 @@ const EDGES: [(&str, &[&str]); 68] = [
             "membership",
             "producer",
             "registry-client",
+            "security",
             "settings",
             "state-topic",
             "transforms",

@@ -8,6 +8,7 @@ use crate::connector_config::{CLASS, ConnectorConfig, DEAD_TOPIC, NAME, TOPICS};
 use crate::plugins::{Plugin, Plugins};
 use headwater_client::Security;
 use headwater_connector::Properties;
+use headwater_security::jaas;
 use percent_encoding::percent_decode_str;
 
 /// The endings, in lower case, of settings and URL options that name a file.
@@ -55,6 +56,8 @@ pub(super) fn of_settings(worker: &Environment, given: &Properties) -> Option<Re
             "refers to a config provider"
         } else if names_file(name, value) || url_names_file(value) {
             "names a file of the worker"
+        } else if jaas_sets_tls(name, value) {
+            "has a TLS option, which can name a file of the worker"
         } else if changes_connection(&worker.properties, name, value) {
             "changes the address or the security of the worker's client"
         } else {
@@ -112,6 +115,13 @@ fn url_names_file(value: &str) -> bool {
     let is_socket = |host: &str| host.split(':').any(|it| it.ends_with(".sock"));
     (address.starts_with("mongodb") && url.split([',', '/', '?']).any(is_socket))
         || options.any(|(name, value)| names_file(name, value))
+}
+
+/// A client takes the stores for an OAuth server from the options of its JAAS line.
+fn jaas_sets_tls(name: &str, value: &str) -> bool {
+    let sets_tls = |it: &jaas::Module| it.options().any(|(name, _)| name.contains("ssl."));
+    name.contains("sasl.jaas.config")
+        && jaas::parse_line(value).is_ok_and(|all| all.iter().any(sets_tls))
 }
 
 /// Whether an override could send the worker's login elsewhere, or weaken its protection.
@@ -189,6 +199,12 @@ mod tests {
                 let found = before_reading(&worker, &plugins, &properties(setting));
                 assert_eq!(found.is_some(), expected, "{setting}");
             }
+        }
+        for (option, expected) in [("ssl.keystore.location=k", true), ("clientId=\"ssl.a\"", false)]
+        {
+            let line = format!("a.OAuthBearerLoginModule required {option};");
+            let given = [("producer.override.sasl.jaas.config".to_owned(), line)].into();
+            assert_eq!(of_settings(&worker, &given).is_some(), expected, "{option}");
         }
         let with_key = properties("connector.class=Bucket aws_access_key_id=a");
         assert_eq!(before_reading(&worker, &plugins, &with_key), None);
