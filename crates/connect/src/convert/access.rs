@@ -25,7 +25,7 @@ pub(super) async fn need_schema(
     }
     readable.sort_by_key(|it| topic_of_subject(it) != topic);
     match find(client, id, readable).await.map_err(Error::transient)? {
-        Some(subject) => guard.need(vec![Requirement::ReadSubject(subject)]).await,
+        Some(subject) => guard.need_now(&[Requirement::ReadSubject(subject)]).await,
         None => Err(guard.deny(format!(
             "{} lacks the permission DESCRIBE on each subject that has the schema {id}. Add that ACL for the \
              topic of one of them",

@@ -228,7 +228,7 @@ impl RegistryConverter {
             }
             Choice::Latest => {
                 let subject = self.subject(topic, schema.name())?;
-                self.guard.need(vec![Requirement::ReadSubject(subject.clone())]).await?;
+                self.guard.need_now(&[Requirement::ReadSubject(subject.clone())]).await?;
                 let latest =
                     self.client.version(&subject, Version::Latest, Deleted::Hidden).await?;
                 let parsed = self.client.parse(&subject, &latest.definition).await?;
@@ -247,11 +247,11 @@ impl RegistryConverter {
                 let id = match self.choice {
                     _ if self.writers.is_preview => Ok(0),
                     Choice::Register => {
-                        self.guard.need(vec![Requirement::WriteSubject(subject.clone())]).await?;
+                        self.guard.need_now(&[Requirement::WriteSubject(subject.clone())]).await?;
                         self.client.register(&subject, &definition).await
                     }
                     _ => {
-                        self.guard.need(vec![Requirement::ReadSubject(subject.clone())]).await?;
+                        self.guard.need_now(&[Requirement::ReadSubject(subject.clone())]).await?;
                         self.client.lookup(&subject, &definition).await.map(|found| found.id)
                     }
                 };

@@ -103,10 +103,10 @@ pub(super) async fn need_to_write(
     admin: &AdminClient,
     topics: &[String],
 ) -> Result<(), Error> {
-    guard.need(topics.iter().cloned().map(Requirement::WriteTopic).collect()).await?;
+    guard.need_now(&Vec::from_iter(topics.iter().cloned().map(Requirement::WriteTopic))).await?;
     if guard.is_active() {
         let missing = missing(admin, topics.to_vec()).await?;
-        guard.need(missing.into_iter().map(Requirement::CreateTopic).collect()).await?;
+        guard.need_now(&Vec::from_iter(missing.into_iter().map(Requirement::CreateTopic))).await?;
     }
     Ok(())
 }

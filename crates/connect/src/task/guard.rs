@@ -1,7 +1,7 @@
 //! Limits a task to the permissions of its connector's author.
 //!
-//! The task's clients log in as the worker, so the brokers cannot do that. A task asks its [`Guard`] once before it uses a
-//! topic, a group or a subject. The guard then checks all granted requirements each second, so a record costs nothing.
+//! The task's clients log in as the worker, so the brokers cannot do that. A task asks its [`Guard`] before it uses a
+//! topic, a group or a subject. The guard checks the requirements that are still in use each second, so a record costs nothing.
 
 use headwater_connector::Error;
 use headwater_http::Principal;
@@ -94,22 +94,34 @@ impl Guard {
         Ok(Some(permissions).filter(Permissions::is_enforced))
     }
 
-    /// Call it before the first use. A denial is a fatal error, and also ends [`Self::denied`].
+    /// Call it before the first use. The guard then checks the requirements until they are [released](Self::release).
     pub async fn need(&self, requirements: Vec<Requirement>) -> Result<(), Error> {
-        let Some(inner) = self.0.as_ref().filter(|_| !requirements.is_empty()) else {
+        self.need_now(&requirements).await?;
+        if let Some(inner) = &self.0 {
+            inner.granted.lock().extend(requirements);
+        }
+        Ok(())
+    }
+
+    /// Checks one use. A denial is a fatal error, and also ends [`Self::denied`].
+    pub async fn need_now(&self, requirements: &[Requirement]) -> Result<(), Error> {
+        if requirements.is_empty() {
             return Ok(());
-        };
+        }
         self.denial().map_or(Ok(()), Err)?;
         let permissions = self.permissions().await?;
         if permissions.is_some_and(|now| !requirements.iter().all(|it| it.is_met(&now))) {
             sleep(NEW_ACL_DELAY).await;
-            self.check(&requirements).await?;
+            self.check(requirements).await?;
         }
-        // A topic is created once.
-        let lasting =
-            requirements.into_iter().filter(|it| !matches!(it, Requirement::CreateTopic(_)));
-        inner.granted.lock().extend(lasting);
         Ok(())
+    }
+
+    /// The task no longer uses this.
+    pub fn release(&self, requirement: &Requirement) {
+        if let Some(inner) = &self.0 {
+            inner.granted.lock().remove(requirement);
+        }
     }
 
     /// Records a denial, and returns its error.

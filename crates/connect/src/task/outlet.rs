@@ -3,6 +3,7 @@
 use super::budget::{Credit, Share};
 use super::clients::{is_too_large, produce_error};
 use super::creation::{create_missing, need_to_write};
+use super::guard::Requirement;
 use super::ledger::Ledger;
 use super::pipeline::{Encoded, Fault, Pipeline};
 use super::supervisor::Usage;
@@ -243,12 +244,19 @@ impl<'a> Outlet<'a> {
     /// `retry.backoff.ms`.
     async fn introduce_topics(&mut self, records: &[Record], way: Way<'_>) -> Result<(), Error> {
         let (Tolerance { task, config }, mut new) = (self.tolerance, Vec::new());
+        // A topic is checked again in each period in which it gets records.
+        let mut used_again = Vec::new();
         self.usage.age();
         for Record { topic, .. } in records {
-            if self.usage.note(task, topic) && self.known.insert(topic.clone()) {
-                new.push(topic.to_string());
+            if !self.usage.note(task, topic) {
+                continue;
+            }
+            match self.known.insert(topic.clone()) {
+                true => new.push(topic.to_string()),
+                false => used_again.push(Requirement::WriteTopic(topic.to_string())),
             }
         }
+        task.guard.need_now(&used_again).await?;
         if new.is_empty() {
             return Ok(());
         }

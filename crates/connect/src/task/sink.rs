@@ -229,6 +229,13 @@ impl Run<'_> {
             return Ok(());
         }
         self.open.retain(|it| !partitions.contains(it));
+        // A pattern also drops a topic whose ACL was removed. That must fail the task, or it would miss records silently.
+        let is_gone = |topic: &str| {
+            self.positions.scope(topic).is_none() && self.open.iter().all(|it| &*it.topic != topic)
+        };
+        for closed in partitions.iter().filter(|it| is_gone(&it.topic)) {
+            self.task.guard.release(&Requirement::ReadTopic(closed.topic.to_string()));
+        }
         self.writer.open.retain(|it, _| !partitions.contains(it));
         self.unflushed.retain(|it, _| !partitions.contains(it));
         // A partition that starts again must not flow before its seek.

@@ -275,6 +275,32 @@ async fn a_removed_acl_fails_the_tasks_and_loses_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_task_needs_only_the_topics_that_it_still_writes() {
+    let site = Site::start("").await;
+    for name in ["old", "new"] {
+        site.allow("alice", &[Operation::Write, Operation::Create], topic(name)).await;
+    }
+    // Only the task learns these topics. The generator ends after one record for `old`.
+    let routed = |to: &str| {
+        format!(
+            "{GENERATOR} topic=shop transforms=r transforms.r.type=RegexRouter transforms.r.regex=.* transforms.r.replacement={to}"
+        )
+    };
+    site.put("alice", "a-old", &format!("{} iterations=1", routed("old"))).await;
+    site.put("alice", "a-new", &routed("new")).await;
+    site.put(ADMIN, "out", "connector.class=Collector topics.regex=old|new").await;
+    until(async || ["old", "new"].map(|it| site.collector.keys(it).is_empty()), [false; 2]).await;
+
+    for name in ["old", "new"] {
+        let filter = AclFilter::applying_to(ResourceType::Topic, name);
+        assert!(site.admin.delete_acls(vec![filter]).await.iter().all(Result::is_ok));
+    }
+    site.until_denied("a-new", "WRITE on the topic new").await;
+    let status = site.ok(ADMIN, "GET /connectors/a-old/status", "").await;
+    assert_eq!(status["tasks"][0]["state"], "RUNNING", "{status}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_converter_uses_only_the_subjects_of_its_author() {
     let registry = headwater_registry::testing::start().await.unwrap();
     let site = Site::start(&format!("schema.registry.url={}", registry.url())).await;
