@@ -96,6 +96,9 @@ pub const RENEWAL_TIME_MAX: Duration = Duration::from_secs(5);
 /// Queries and long requests check their permissions again so often.
 pub const PERMISSIONS_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A `PRINT` remembers for so many schemas whether its caller may see them.
+pub const SCHEMA_DECISIONS_MAX: usize = 1_000;
+
 /// The length of an object's name in the audit log.
 pub const AUDITED_NAME_CHARS_MAX: usize = 300;
 

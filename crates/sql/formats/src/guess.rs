@@ -39,6 +39,11 @@ impl Guesser {
         self.formats.clone()
     }
 
+    /// The only schema that [`Self::text`] may fetch for these bytes.
+    pub fn schema_id(bytes: &Bytes) -> Option<framing::SchemaId> {
+        split_id(bytes).map(|(id, _)| id)
+    }
+
     /// The text of a key or a value in the likeliest format. Bytes of no known format are in hex.
     pub fn text(&mut self, bytes: Option<&Bytes>) -> String {
         let Some(bytes) = bytes else { return "<null>".to_owned() };
@@ -86,8 +91,7 @@ impl Guesser {
 
     /// The record as JSON, if it starts with the id of a schema that reads it.
     fn framed(&self, bytes: &Bytes) -> Option<(Names, String)> {
-        // A small BIGINT starts like a record with the id 0, which no registry gives out.
-        let (id, rest) = framing::read(bytes).ok().filter(|it| it.0 != framing::SchemaId::Id(0))?;
+        let (id, rest) = split_id(bytes)?;
         let schema = self.registry.schema(id).ok()??;
         let (names, (indexes, body)) = match schema.schema_type() {
             SchemaType::Protobuf => (names!("PROTOBUF"), framing::read_indexes(&rest).ok()?),
@@ -98,6 +102,11 @@ impl Guesser {
         derive::codec_at(&schema, &indexes).ok()?.to_json(&body, &mut json).ok()?;
         Some((names, String::from_utf8(json).ok()?))
     }
+}
+
+/// A small BIGINT starts like a record with the id 0, which no registry gives out.
+fn split_id(bytes: &Bytes) -> Option<(framing::SchemaId, Bytes)> {
+    framing::read(bytes).ok().filter(|it| it.0 != framing::SchemaId::Id(0))
 }
 
 /// Splits a plausible time off the end of bytes that hold more than the time.

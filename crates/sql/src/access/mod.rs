@@ -4,10 +4,12 @@
 
 mod objects;
 mod rules;
+mod schemas;
 mod statement;
 
 pub(crate) use rules::Rule;
 pub use rules::statements_in_markdown;
+pub(crate) use schemas::SchemaAccess;
 pub(crate) use statement::{check_effects, check_names, check_schema_id, sources_of};
 
 use crate::config::VALIDATOR;

@@ -41,7 +41,8 @@ macro_rules! rules {
 
 rules! {
     Statement::Query(_) => "SELECT", None, "READ on the topic of each source";
-    Statement::Print { .. } => "PRINT", None, "READ on the topic";
+    Statement::Print { .. } => "PRINT", None,
+        "READ on the topic. It decodes a record only with DESCRIBE on a subject that has its schema";
     Statement::Create(it) => "CREATE STREAM/TABLE", source(it.kind, &it.name),
         "READ on the topic; CREATE if it is new. Only with WRITE does it register a schema";
     Statement::CreateAs(it) => "CREATE AS SELECT", source(it.kind, &it.name),

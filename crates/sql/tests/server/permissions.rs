@@ -9,6 +9,7 @@ use headwater_client::acl::{Acl, AclFilter, Operation, Resource, ResourceType};
 use headwater_http::internal::{Authorizer, Need, Route};
 use headwater_http::testing::{check_routes, route_users};
 use headwater_http::{HttpSettings, Principal, Server, Service};
+use headwater_producer::Record;
 use headwater_registry::{Registry, RegistryConfig};
 use headwater_registry_client::{Deleted, RegistryClient, Version};
 use headwater_sql::internal::ROUTES;
@@ -201,8 +202,18 @@ async fn a_caller_sees_and_changes_only_what_the_acls_allow() {
     ada.run(&mine.replace("avro", "json")).await;
     bob.refused("/ksql", "DROP STREAM mine;", 403, DENIED).await;
 
+    // A record of a readable topic names a foreign schema.
+    let borrowed = [&[0][..], &schema.to_be_bytes(), &[2, 2]].concat();
+    cluster.write(Record::to("borrowed").value(&borrowed)).await;
+    grant(&cluster, &[bob_may(Operation::Read, "borrowed")]).await;
+    let print = async || bob.post("/query", "PRINT borrowed FROM BEGINNING LIMIT 1;").await;
+    until(200, async || print().await.0).await;
+    let text = print().await.1;
+    assert!(text.contains("value: 0x00") && !text.contains("SALARY"), "{text}");
+
     let more = [bob_may(Operation::Write, "orders"), bob_may(Operation::Describe, "pay")];
     grant(&cluster, &more).await;
+    until(true, async || print().await.1.contains("SALARY")).await;
     run_once_permitted(&bob, "DROP STREAM mine;").await;
     run_once_permitted(&bob, &by_id).await;
     bob.run(mine).await;
