@@ -1,7 +1,6 @@
 //! The server's settings, under the names of `ksql-server.properties`.
 
 use crate::limits::{INSERTS_IDLE_TIME_MAX, PERSISTENT_QUERIES_MAX, PUSH_QUERIES_MAX};
-use crate::persistent::check_state_dir;
 use crate::refusal::{Outcome, Refusal};
 use crate::session::{OF_SQL, OF_STREAMS, OFFSET_RESET};
 use crate::statements::ConnectApi;
@@ -220,7 +219,6 @@ impl SqlConfig {
             shown,
             http,
         };
-        check_state_dir(&config).map_err(ConfigError)?;
         reset.inspect(|reset| config.settings.set(OFFSET_RESET, reset));
         crate::session::check_reset(&config.settings).map_err(plain)?;
         for (name, value) in given.rest {

@@ -61,4 +61,5 @@ pub use server::{SqlServer, StartError};
 pub mod internal {
     pub use crate::access::statements_in_markdown;
     pub use crate::api::ROUTES;
+    pub use crate::persistent::check_state_dir;
 }

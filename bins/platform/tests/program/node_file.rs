@@ -206,6 +206,20 @@ async fn a_rejected_service_logs_its_reason_and_comes_up_once_it_has_its_acls() 
 }
 
 #[test]
+fn a_state_directory_that_cannot_be_created_stops_only_sql() {
+    let folder = TempDir::new().unwrap();
+    write(&folder, "disk", "");
+    let lines = "listeners=PLAINTEXT://127.0.0.1:0\nsql.ksql.streams.state.dir=disk/state";
+    let (code, said) = finish(&mut node(&folder, lines, "--check"));
+    assert!(code == 2 && said.contains("ksql.streams.state.dir"), "{said}");
+    let mut all = Running::start(&mut node(&folder, lines, "--without registry,connect,console"));
+    assert!(all.after("after a pause part=\"sql\"").contains("ksql.streams.state.dir"));
+    assert_eq!(ask(&all.after("rest      listens on  http://"), "GET /topics", "", "").0, 200);
+    std::fs::remove_file(folder.path().join("disk")).unwrap();
+    assert_eq!(ask(&all.sql(), "GET /info", "", "").0, 200);
+}
+
+#[test]
 fn a_service_alone_checks_passwords_at_its_own_brokers() {
     let folder = TempDir::new().unwrap();
     let lines = format!(

@@ -186,10 +186,10 @@ impl Service for ConnectService {
         WorkerConfig::from_properties(settings).map_err(|error| error.to_string())
     }
 
-    fn checked(&self) -> Facts {
+    fn checked(&self) -> Result<Facts, String> {
         let names = self.connectors.iter().filter_map(Definition::name);
         let names = names.map(|name| ("connector", name.to_owned())).collect();
-        [names, self.client_warnings.clone(), self.warnings.clone()].concat()
+        Ok([names, self.client_warnings.clone(), self.warnings.clone()].concat())
     }
 
     async fn start(&self, config: WorkerConfig) -> Result<(RunningWorker, Facts), Fault> {

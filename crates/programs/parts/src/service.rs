@@ -19,9 +19,9 @@ pub(crate) trait Service: Send + Sync + 'static {
     /// Checks the settings, and reads the files that they name.
     fn config(&self, settings: Settings) -> Result<Self::Config, String>;
 
-    /// Further lines for `--check`.
-    fn checked(&self) -> Facts {
-        Facts::new()
+    /// Further lines for `--check`, or the reason why a start would fail.
+    fn checked(&self) -> Result<Facts, String> {
+        Ok(Facts::new())
     }
 
     /// Takes the ports before it waits for anything.
@@ -161,7 +161,7 @@ impl<S: Service> ServicePart<S> {
 
 impl<S: Service> Part for ServicePart<S> {
     fn check(&self) -> Result<Facts, String> {
-        Ok([self.properties.facts(), self.service.checked(), self.warnings()].concat())
+        Ok([self.properties.facts(), self.service.checked()?, self.warnings()].concat())
     }
 
     fn addresses(&self) -> Vec<(String, u16)> {

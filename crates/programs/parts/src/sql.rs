@@ -6,7 +6,7 @@ use crate::options::Names;
 use crate::part::{Context, Facts, Fault, Kind, Mode, Part};
 use crate::service::{self, Service, failure_before, listens_on};
 use clap::{Arg, ArgMatches, Command, value_parser};
-use headwater_sql::{SqlConfig, SqlServer};
+use headwater_sql::{SqlConfig, SqlServer, internal};
 use headwater_sql_test::SeparateFiles;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -45,6 +45,8 @@ const STATE_DIR: &str = ".sql-state";
 struct SqlService {
     /// Those of the embedded broker.
     log_dirs: Vec<PathBuf>,
+    /// Only `--check` fails for this. A start retries, because a failed disk must not stop the other parts.
+    state: Result<(), String>,
 }
 
 fn options(command: Command, mode: Mode) -> Command {
@@ -88,7 +90,10 @@ pub(crate) fn test(all: &ArgMatches) -> Option<ExitCode> {
 
 fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>, String> {
     let log_dirs = context.node.as_ref().map(|it| it.log_dirs.clone()).unwrap_or_default();
-    service::prepare(SqlService { log_dirs }, NAMES.gather(matches, context)?, context)
+    let (mut part, gathered) =
+        (SqlService { log_dirs, state: Ok(()) }, NAMES.gather(matches, context)?);
+    part.state = internal::check_state_dir(&part.config(gathered.properties.for_check())?);
+    Ok(service::checked(part, gathered, context))
 }
 
 impl SqlService {
@@ -106,6 +111,10 @@ impl Service for SqlService {
     fn config(&self, settings: Settings) -> Result<SqlConfig, String> {
         let config = SqlConfig::from_properties(settings).map_err(|error| error.to_string())?;
         Ok(config.default_state_dir(self.state_dir()))
+    }
+
+    fn checked(&self) -> Result<Facts, String> {
+        self.state.clone().map(|()| Facts::new())
     }
 
     async fn start(&self, config: SqlConfig) -> Result<(SqlServer, Facts), Fault> {

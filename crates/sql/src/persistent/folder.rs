@@ -79,8 +79,11 @@ impl Folder {
     }
 }
 
-/// Rejects a `state.dir` that a server could not create. It changes nothing.
-pub(crate) fn check_state_dir(config: &SqlConfig) -> Result<(), String> {
+/// Checks `state.dir` without a start. It changes nothing.
+///
+/// # Errors
+/// A server could not create the directory.
+pub fn check_state_dir(config: &SqlConfig) -> Result<(), String> {
     let Some(root) = &config.state_dir else { return Ok(()) };
     let path = root.join(config.own_name(""));
     let Some(existing) = path.ancestors().find(|it| it.exists()) else { return Ok(()) };

@@ -15,7 +15,7 @@ pub(crate) mod statistics;
 mod writers;
 
 pub(crate) use cleanup::{clean_up, remove_ended};
-pub(crate) use folder::check_state_dir;
+pub use folder::check_state_dir;
 pub(crate) use keeper::streams_config;
 pub(crate) use progress::{check as check_progress, check_sink, renew_paused};
 

@@ -45,7 +45,6 @@ fn a_setting_that_cannot_be_honoured_is_named() {
         ("ksql.streams.num.stream.thread=2", "num.stream.threads"),
         ("ksql.streams.auto.offset.reset=never", "earliest or latest"),
         ("ksql.internal.topic.replicas=0", "ksql.internal.topic.replicas"),
-        ("ksql.streams.state.dir=Cargo.toml/state", "ksql.streams.state.dir"),
         ("ksql.access.validator.enable=on\nauthorization.enabled=false", "contradicts"),
         ("ksql.super.users=ada", "write User:ada"),
         ("ksql.connect.url=http://a:hush@127.0.0.1:8083", "ksql.connect.url"),
