@@ -7,3 +7,8 @@ pub use crate::rest::ROUTES;
 pub fn advise_if_missing(worker: &mut Worker, classes: &'static [&'static str], advice: String) {
     worker.plugins.add_optional(classes, advice);
 }
+
+/// A client of the service's brokers, with the service's login.
+pub fn admin(config: &crate::WorkerConfig) -> headwater_client::AdminClient {
+    headwater_client::AdminClient::on(config.connect.client())
+}

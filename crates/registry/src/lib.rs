@@ -48,4 +48,9 @@ pub use registry::{Registry, StartError};
 #[doc(hidden)]
 pub mod internal {
     pub use crate::api::ROUTES;
+
+    /// A client of the service's brokers, with the service's login.
+    pub fn admin(config: &crate::RegistryConfig) -> headwater_client::AdminClient {
+        headwater_client::AdminClient::on(config.connect.client())
+    }
 }

@@ -62,4 +62,9 @@ pub mod internal {
     pub use crate::access::statements_in_markdown;
     pub use crate::api::ROUTES;
     pub use crate::persistent::check_state_dir;
+
+    /// A client of the service's brokers, with the service's login.
+    pub fn admin(config: &crate::SqlConfig) -> headwater_client::AdminClient {
+        headwater_client::AdminClient::on(config.cluster.client())
+    }
 }

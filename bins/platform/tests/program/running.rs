@@ -1,6 +1,7 @@
 //! The start, the restart and the stop of the parts.
 
 use crate::support::*;
+use headwater_broker::testing::TestCluster;
 use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixDatagram;
@@ -169,4 +170,14 @@ fn a_signal_ends_a_start_that_waits_for_kafka() {
     let _connection = silent.accept().unwrap();
     let (code, said) = registry.stop();
     assert!(code == 0 && !said.contains("listens on"), "{said}");
+}
+
+#[test]
+fn a_service_alone_grows_its_topic_when_a_broker_joins() {
+    let (folder, mut cluster) = (TempDir::new().unwrap(), TestCluster::start(1));
+    let line = format!("registry --listen 0 --bootstrap-server {}", cluster.bootstrap());
+    let mut alone = Running::start(&mut program(&folder, &line));
+    alone.registry();
+    cluster.add_broker();
+    assert!(alone.after("a service's topic gets more replicas").contains("_schemas"));
 }

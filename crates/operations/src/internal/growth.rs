@@ -49,9 +49,10 @@ pub struct Grower {
 }
 
 impl Grower {
-    /// Grows the topics of the services whose settings were added to `topics`.
-    pub fn new(node: BrokerId, topics: ServiceTopics) -> Self {
-        Self { topics, core: Core::new(node) }
+    /// Grows the topics of the services whose settings were added to `topics`. A service that runs alone has no `node`,
+    /// and waits for nobody. If two of them act at once, they have the same plan.
+    pub fn new(node: impl Into<Option<BrokerId>>, topics: ServiceTopics) -> Self {
+        Self { topics, core: Core::new(node.into()) }
     }
 
     /// Starts the reassignments that are due. An idle round sends one request.
@@ -123,7 +124,7 @@ async fn reassign(admin: &AdminClient, due: Targets) -> Result<Vec<Grown>, Error
 /// Decides when this node acts. It does no I/O.
 #[derive(Debug)]
 struct Core {
-    node: BrokerId,
+    node: Option<BrokerId>,
     /// The active brokers of the last round.
     brokers: BTreeSet<BrokerId>,
     /// No round has found work since then.
@@ -133,7 +134,7 @@ struct Core {
 }
 
 impl Core {
-    fn new(node: BrokerId) -> Self {
+    fn new(node: Option<BrokerId>) -> Self {
         Self { node, brokers: BTreeSet::new(), quiet_since: None, seen: BTreeMap::new() }
     }
 
@@ -153,7 +154,9 @@ impl Core {
     /// Those of the possible reassignments that this node starts now.
     fn decide(&mut self, layout: &Layout, mut possible: Targets, now: Instant) -> Targets {
         self.quiet_since = possible.is_empty().then(|| self.quiet_since.unwrap_or(now));
-        let is_before = |id: &&BrokerId| **id < self.node || !self.brokers.contains(&self.node);
+        let is_before = |id: &&BrokerId| {
+            self.node.is_some_and(|node| **id < node || !self.brokers.contains(&node))
+        };
         let turn = u32::try_from(self.brokers.iter().filter(is_before).count());
         let delay = SETTLE_TIME + TURN_TIME * turn.unwrap_or(u32::MAX);
         let mut before = std::mem::take(&mut self.seen);
@@ -186,7 +189,7 @@ mod tests {
 
     impl Node {
         fn new(id: i32) -> Self {
-            Self { core: Core::new(BrokerId(id)), start: Instant::now() }
+            Self { core: Core::new(Some(BrokerId(id))), start: Instant::now() }
         }
 
         /// The replicas that the round at this second asks for. `None` if it reads no topics.
@@ -210,6 +213,8 @@ mod tests {
         let layout = Layout::example("aaa", &[&[2]]);
         let seconds = [1, 2, 3, 0].map(|id| Node::new(id).first_action(&layout));
         assert_eq!(seconds, [2, 12, 22, 32].map(Some), "node 0 is no broker");
+        let mut alone = Node { core: Core::new(None), start: Instant::now() };
+        assert_eq!(alone.first_action(&layout), Some(2));
     }
 
     #[test]

@@ -7,6 +7,7 @@ use crate::options::Names;
 use crate::part::{Context, Facts, Fault, Kind, Mode, Part};
 use crate::service::{self, Service, failure_before, listens_on};
 use clap::{Arg, ArgMatches, Command, value_parser};
+use headwater_client::AdminClient;
 use headwater_connect::{Definition, RunningWorker, Worker, WorkerConfig};
 use headwater_service::logging;
 use std::collections::BTreeMap;
@@ -190,6 +191,10 @@ impl Service for ConnectService {
         let names = self.connectors.iter().filter_map(Definition::name);
         let names = names.map(|name| ("connector", name.to_owned())).collect();
         Ok([names, self.client_warnings.clone(), self.warnings.clone()].concat())
+    }
+
+    fn admin(config: &WorkerConfig) -> Option<AdminClient> {
+        (!config.is_standalone()).then(|| headwater_connect::internal::admin(config))
     }
 
     async fn start(&self, config: WorkerConfig) -> Result<(RunningWorker, Facts), Fault> {

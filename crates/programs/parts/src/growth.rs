@@ -1,13 +1,19 @@
-//! Grows the topics of the embedded services to their replication factor, once the cluster has the brokers.
+//! Grows the topics of the services to their replication factor, once the cluster has the brokers.
+//!
+//! A node does that as itself for its embedded services. A service with other brokers does it as its own user.
 
 use crate::node::{Node, Settings};
 use crate::part::{Context, Facts, Part, Run, Running};
-use headwater_client::AdminClient;
+use headwater_client::internal::ExponentialBackoff;
+use headwater_client::{AdminClient, BrokerId};
 use headwater_operations::internal::{GROWTH_INTERVAL, Grower, ServiceTopics};
-use headwater_types::BrokerId;
 use std::sync::Arc;
+use std::time::Duration;
 
 pub(crate) const NAME: &str = "growth";
+
+/// The longest pause after a failed round.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 struct Growth {
     node: Arc<Node>,
@@ -28,37 +34,63 @@ impl Growth {
         settings.insert("client.id".to_owned(), "headwater-platform".to_owned());
         AdminClient::from_properties(settings).map_err(|error| error.to_string())
     }
+}
 
-    /// Drops the client after an error, so that the next one reads renewed stores.
-    async fn round(
-        &self,
-        grower: &mut Grower,
-        kept: &mut Option<AdminClient>,
-    ) -> Result<(), String> {
-        let admin = kept.take().map_or_else(|| self.admin(), Ok)?;
-        for grown in grower.round(&admin).await.map_err(|error| error.to_string())? {
-            let (topic, partition, replicas) = (&grown.topic, grown.partition, &grown.replicas);
-            tracing::info!(topic, partition, ?replicas, "a service's topic gets more replicas");
-        }
-        *kept = Some(admin);
-        Ok(())
+/// Grows the topics of a service that has its own brokers. It never ends.
+pub(crate) async fn of_service(part: &str, settings: &Settings, admin: AdminClient) {
+    let mut topics = ServiceTopics::default();
+    add_topics(&mut topics, part, settings);
+    grow(Grower::new(None, topics), || Ok(admin.clone())).await;
+}
+
+/// Tells whether the part has topics.
+pub(crate) fn add_topics(topics: &mut ServiceTopics, part: &str, settings: &Settings) -> bool {
+    match part {
+        "registry" => topics.add_registry(settings),
+        "connect" => topics.add_connect(settings),
+        "sql" => topics.add_sql(settings),
+        _ => return false,
     }
+    true
+}
 
-    async fn grow(&self) {
-        let mut grower = Grower::new(BrokerId(self.node.id), self.topics.clone());
-        let (mut admin, mut is_failing) = (None, false);
-        loop {
-            let outcome = self.round(&mut grower, &mut admin).await;
-            if let (Err(error), false) = (&outcome, is_failing) {
-                tracing::warn!(
-                    error,
-                    "cannot check the replicas of the services' topics; retrying"
-                );
+/// It connects again after an error, so that it reads renewed stores.
+async fn grow(mut grower: Grower, connect: impl Fn() -> Result<AdminClient, String>) {
+    let (mut kept, mut last_error) = (None, String::new());
+    // It is never reset, because a missing permission fails only some of the rounds.
+    let mut backoff = ExponentialBackoff::new(GROWTH_INTERVAL, PAUSE_MAX);
+    loop {
+        let admin = kept.take().map_or_else(&connect, Ok);
+        let pause = match round(&mut grower, admin).await {
+            Ok(admin) => {
+                kept = Some(admin);
+                GROWTH_INTERVAL
             }
-            is_failing = outcome.is_err();
-            tokio::time::sleep(GROWTH_INTERVAL).await;
-        }
+            Err(error) => {
+                if error != last_error {
+                    tracing::warn!(
+                        error,
+                        "cannot check or add the replicas of the services' topics; retrying"
+                    );
+                }
+                last_error = error;
+                backoff.next_pause()
+            }
+        };
+        tokio::time::sleep(pause).await;
     }
+}
+
+async fn round(
+    grower: &mut Grower,
+    admin: Result<AdminClient, String>,
+) -> Result<AdminClient, String> {
+    let admin = admin?;
+    for grown in grower.round(&admin).await.map_err(|error| error.to_string())? {
+        let (topic, partition, replicas) = (&grown.topic, grown.partition, &grown.replicas);
+        tracing::info!(topic, partition, ?replicas, "a service's topic gets more replicas");
+    }
+    Ok(admin)
 }
 
 impl Part for Growth {
@@ -66,8 +98,9 @@ impl Part for Growth {
         Box::pin(async move {
             // The supervisor is gone only if the program ends.
             let _ = started.send(Facts::new());
+            let grower = Grower::new(BrokerId(self.node.id), self.topics.clone());
             tokio::select! {
-                () = self.grow() => {}
+                () = grow(grower, || self.admin()) => {}
                 () = stop.wished() => {}
             }
             Ok(())

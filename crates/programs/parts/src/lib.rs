@@ -34,7 +34,6 @@ mod console;
 mod demo;
 #[cfg(feature = "broker")]
 mod describe;
-#[cfg(feature = "broker")]
 mod growth;
 mod inherit;
 mod links;

@@ -4,6 +4,7 @@ use crate::links::Target;
 use crate::node::{Node, Settings};
 use crate::status::Statuses;
 use clap::{ArgMatches, Command};
+use headwater_operations::internal::ServiceTopics;
 use headwater_service::logging;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -50,20 +51,14 @@ pub(crate) struct Context {
     pub clients_of_node: Vec<(&'static str, Settings)>,
 }
 
-#[cfg(any(feature = "broker", feature = "console"))]
 impl Context {
     /// The topics of the services so far that use the embedded broker. Gives `None` if there is no such service.
-    pub fn service_topics(&self) -> Option<headwater_operations::internal::ServiceTopics> {
-        let mut topics = None::<headwater_operations::internal::ServiceTopics>;
+    pub fn service_topics(&self) -> Option<ServiceTopics> {
+        let (mut topics, mut has_any) = (ServiceTopics::default(), false);
         for (part, settings) in &self.clients_of_node {
-            match *part {
-                "registry" => topics.get_or_insert_default().add_registry(settings),
-                "connect" => topics.get_or_insert_default().add_connect(settings),
-                "sql" => topics.get_or_insert_default().add_sql(settings),
-                _ => {}
-            }
+            has_any |= crate::growth::add_topics(&mut topics, part, settings);
         }
-        topics
+        has_any.then_some(topics)
     }
 }
 

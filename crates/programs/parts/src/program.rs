@@ -145,7 +145,6 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
         }
         return Ok(());
     }
-    #[cfg(feature = "broker")]
     parts.extend(crate::growth::part(&context).map(|part| (crate::growth::NAME, part)));
     headwater_service::internal::warn_if_unoptimised();
     open_files::raise_limit();

@@ -4,6 +4,7 @@ use crate::node::Settings;
 use crate::options::Names;
 use crate::part::{Facts, Fault, Kind};
 use crate::service::{self, Service, failure_before, listens_on};
+use headwater_client::AdminClient;
 use headwater_registry::{Registry, RegistryConfig};
 
 static NAMES: Names = Names {
@@ -32,6 +33,10 @@ impl Service for RegistryService {
 
     fn config(&self, settings: Settings) -> Result<RegistryConfig, String> {
         RegistryConfig::from_properties(settings).map_err(|error| error.to_string())
+    }
+
+    fn admin(config: &RegistryConfig) -> Option<AdminClient> {
+        Some(headwater_registry::internal::admin(config))
     }
 
     async fn start(&self, config: RegistryConfig) -> Result<(Registry, Facts), Fault> {

@@ -1,10 +1,12 @@
 //! Runs a service as a part. Its ports stay open while it is down, and it restarts when the node's stores are renewed.
 
+use crate::growth;
 use crate::node::Settings;
 use crate::options::Gathered;
 use crate::part::{Context, Facts, Fault, Part, Run, Running, Stop};
 use crate::properties::Properties;
 use crate::status::Statuses;
+use headwater_client::AdminClient;
 use headwater_http::internal::Ports;
 use std::future::pending;
 use std::sync::{Arc, Once};
@@ -22,6 +24,11 @@ pub(crate) trait Service: Send + Sync + 'static {
     /// Further lines for `--check`, or the reason why a start would fail.
     fn checked(&self) -> Result<Facts, String> {
         Ok(Facts::new())
+    }
+
+    /// A client of the service's brokers, if it keeps topics there.
+    fn admin(_config: &Self::Config) -> Option<AdminClient> {
+        None
     }
 
     /// Takes the ports before it waits for anything.
@@ -104,13 +111,15 @@ impl<S: Service> ServicePart<S> {
         });
     }
 
-    async fn start(&self) -> Result<(S::Server, Facts), Fault> {
+    /// Also gives a client if the service must grow its topics itself.
+    async fn start(&self) -> Result<(S::Server, Facts, Option<AdminClient>), Fault> {
         let settings = self.properties.current().await;
         // `prepare` has logged the warnings about these settings.
         let config = with_default(NoSubscriber::new(), || self.service.config(settings));
         let config = config.map_err(Fault::permanent)?;
+        let admin = S::admin(&config).filter(|_| !self.properties.uses_node());
         let started = self.ports.lend(self.service.start(config)).await;
-        started.map_err(|mut fault| {
+        started.map(|(server, facts)| (server, facts, admin)).map_err(|mut fault| {
             if fault.is_permanent && self.ports.are_bound() {
                 fault.text += self.advice;
             }
@@ -128,7 +137,7 @@ impl<S: Service> ServicePart<S> {
             Some(stores) => Some((stores, stores.read().await)),
             None => None,
         };
-        let (server, facts) = tokio::select! {
+        let (server, facts, admin) = tokio::select! {
             started = self.start() => started?,
             () = stop.wished() => return Ok(()),
         };
@@ -144,17 +153,20 @@ impl<S: Service> ServicePart<S> {
                 () = renewed => {}
             }
         };
-        let report = async {
+        let report_and_grow = async {
             self.ports.handed_over().await;
             if let Some(started) = started {
                 // The supervisor is gone only if the program ends.
                 let _ = started.send([facts, self.warnings()].concat());
             }
+            if let Some(admin) = admin {
+                growth::of_service(self.properties.names.part, &self.properties.given, admin).await;
+            }
             pending().await
         };
         tokio::select! {
             outcome = S::serve(server, until) => outcome,
-            never = report => never,
+            never = report_and_grow => never,
         }
     }
 }

@@ -6,6 +6,7 @@ use crate::options::Names;
 use crate::part::{Context, Facts, Fault, Kind, Mode, Part};
 use crate::service::{self, Service, failure_before, listens_on};
 use clap::{Arg, ArgMatches, Command, value_parser};
+use headwater_client::AdminClient;
 use headwater_sql::{SqlConfig, SqlServer, internal};
 use headwater_sql_test::SeparateFiles;
 use std::path::PathBuf;
@@ -115,6 +116,10 @@ impl Service for SqlService {
 
     fn checked(&self) -> Result<Facts, String> {
         self.state.clone().map(|()| Facts::new())
+    }
+
+    fn admin(config: &SqlConfig) -> Option<AdminClient> {
+        Some(internal::admin(config))
     }
 
     async fn start(&self, config: SqlConfig) -> Result<(SqlServer, Facts), Fault> {
