@@ -280,6 +280,9 @@ fn a_check_rejects_what_a_start_would() {
     assert!(code == 0 && said.contains("registry listeners http://0.0.0.0:0"), "{said}");
     assert!(said.contains("console listeners http://127.0.0.1:0"), "{said}");
     let (code, said) =
+        finish(node(&folder, open, "--check").env("KSQL_LISTENERS", "http://127.0.0.1:0"));
+    assert!(code == 0 && said.contains("KSQL_LISTENERS overrides services.host"), "{said}");
+    let (code, said) =
         finish(&mut program(&folder, "broker --config node.properties --strict --check"));
     assert!(code == 0 && said.contains("no service runs here"), "{said}");
 }

@@ -138,6 +138,12 @@ impl Names {
         if let Some(node) = &node {
             let inherits = properties.connect_to(node)?;
             is_managed = properties.serve_on(node, inherits)?;
+            let variable = format!("{}LISTENERS", self.variables);
+            if node.services_host().is_some() && std::env::var_os(&variable).is_some() {
+                properties
+                    .warnings
+                    .push(format!("{variable} overrides {SHARED}host: remove one of them"));
+            }
         }
         properties.complete_kafka_login(node.as_deref());
         for link in self.links {
