@@ -151,6 +151,78 @@ async fn services_share_the_nodes_certificate_and_follow_its_renewal() {
 }
 
 #[tokio::test]
+#[ignore = "needs the openssl program and Java's keytool"]
+async fn services_share_the_nodes_pkcs12_or_jks_stores() {
+    for kind in ["PKCS12", "JKS"] {
+        let folder = TempDir::new().unwrap();
+        let authority = Authority::new("ca", SystemTime::now()).unwrap();
+        write(&folder, "ca.pem", authority.certificate());
+        write(&folder, "node.pem", &authority.issue("node", &["localhost"]).unwrap().key_store());
+        let script = format!(
+            "openssl pkcs12 -export -in node.pem -out node.p12 -passout pass:hunter2
+             keytool -importkeystore -srckeystore node.p12 -srcstorepass hunter2 \
+                 -destkeystore keys -deststoretype {kind} -deststorepass hunter2
+             keytool -importcert -noprompt -file ca.pem -keystore trust -storetype {kind} -storepass hunter3"
+        );
+        let mut shell = std::process::Command::new("sh");
+        let (code, said) = finish(shell.args(["-ec", &script]).current_dir(&folder));
+        assert_eq!(code, 0, "{said}");
+        let lines = format!(
+            "listeners=SSL://localhost:0
+             security.inter.broker.protocol=SSL
+             ssl.keystore.location=keys
+             ssl.keystore.type={kind}
+             ssl.keystore.password=hunter2
+             ssl.truststore.location=trust
+             ssl.truststore.type={kind}
+             ssl.truststore.password=hunter3
+             ssl.client.auth=required
+             services.host=localhost"
+        );
+        let mut all = Running::start(&mut node(&folder, &lines, ""));
+        let place = folder.path().display();
+        let client = format!(
+            "security.protocol=SSL\nssl.truststore.location={place}/ca.pem\nssl.keystore.location={place}/node.pem"
+        );
+        use_links(&mut all, Some(&client.parse::<Security>().unwrap()), "").await;
+        let (code, said) = all.stop();
+        assert!(code == 0 && !said.contains("hunter"), "{said}");
+    }
+}
+
+#[tokio::test]
+async fn services_share_the_nodes_oauth_login() {
+    // The token names the user `node`, and expires in 2100.
+    const TOKEN: &str = "eyJhbGciOiJFZERTQSJ9.\
+        eyJpc3MiOiJ1cyIsImF1ZCI6ImthZmthIiwic3ViIjoibm9kZSIsImlhdCI6MSwiZXhwIjo0MTAyNDQ0ODAwfQ.\
+        -xMqzcI5wF_SLzMhe52vj5N9M-G6_CRgQbVWwgq3Gu43SNngYPQj3VN23ZVR9cqVIxgB1feo519j9Dld0ML1Aw";
+    const KEY: &str = "wvaHbMotdRBDYjDMhNonxhzn7CyuRbl6Q3JMimx_I2s";
+    let folder = TempDir::new().unwrap();
+    write(&folder, "token", TOKEN);
+    write(&folder, "keys", &format!(r#"{{"keys":[{{"kty":"OKP","crv":"Ed25519","x":"{KEY}"}}]}}"#));
+    let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+    let place = folder.path().display();
+    let lines = format!(
+        "listeners=SASL_PLAINTEXT://127.0.0.1:0
+         sasl.enabled.mechanisms=OAUTHBEARER
+         listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config={module} required;
+         sasl.oauthbearer.token.endpoint.url=file:{place}/token
+         sasl.oauthbearer.jwks.endpoint.url=file:{place}/keys
+         sasl.oauthbearer.expected.issuer=us
+         sasl.oauthbearer.expected.audience=kafka"
+    );
+    let mut all = Running::start(&mut node(&folder, &lines, "--without console"));
+    let bearer = format!("authorization: Bearer {TOKEN}");
+    for (part, path) in
+        [("registry", "subjects"), ("connect", "connectors"), ("sql", "info"), ("rest", "topics")]
+    {
+        let url = format!("{}/{path}", url(&mut all, part));
+        assert_eq!(call(&url, None, "", "").await.0, 401, "{url}");
+        assert_eq!(call(&url, None, &bearer, "").await.0, 200, "{url}");
+    }
+}
+
+#[tokio::test]
 async fn a_rejected_service_logs_its_reason_and_comes_up_once_it_has_its_acls() {
     let folder = TempDir::new().unwrap();
     let lines = format!(
