@@ -111,7 +111,8 @@ impl Handler {
     async fn change(&self, parts: &Parts, request: &Arc<Request>) -> Result<Response, Refusal> {
         let deadline = Instant::now() + self.patience;
         let mut roles = self.shared.role.subscribe();
-        let checks_acls = parts.extensions.get().is_some_and(Permissions::is_enforced);
+        let checks_acls =
+            parts.extensions.get::<Permissions>().is_some_and(Permissions::is_enforced);
         loop {
             let role = roles.borrow_and_update().clone();
             let is_current = role == Role::Leader || self.catch_up().await;
