@@ -5,8 +5,9 @@ use crate::providers::Providers;
 use headwater_client::{CLIENT_SETTINGS, Security};
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
 use headwater_http::HttpSettings;
-use headwater_settings::internal::Secrets;
+use headwater_http::internal::{log_warnings, unknown_settings};
 pub(crate) use headwater_settings::internal::joined;
+use headwater_settings::internal::{Secrets, check};
 use headwater_state_topic::{Connect, TopicSpec};
 use std::fmt::{self, Display};
 use std::path::PathBuf;
@@ -249,15 +250,27 @@ impl WorkerConfig {
     /// # Errors
     /// A value is wrong, or a protecting setting cannot be honoured.
     pub fn from_properties(given: Properties) -> Result<Self, ConfigError> {
-        let providers = Providers::from_properties(&given).map_err(ConfigError::new)?;
+        log_warnings("connect", |warnings| Self::read(&given, warnings)).map_err(ConfigError)
+    }
+
+    /// The same, but the caller gets the warnings.
+    #[doc(hidden)]
+    pub fn read(given: &Properties, warnings: &mut Vec<Finding>) -> Result<Self, String> {
+        let providers = Providers::from_properties(given).map_err(|it| it.to_string())?;
         let mut secrets = Secrets::default();
-        let mut properties = providers.resolve(&given, &mut secrets).map_err(ConfigError::new)?;
+        let resolved = providers.resolve(given, &mut secrets).map_err(|it| it.to_string())?;
+        Self::parse(resolved, providers, &secrets, warnings).map_err(|it| secrets.hide(&it.0))
+    }
+
+    fn parse(
+        mut properties: Properties,
+        providers: Providers,
+        secrets: &Secrets,
+        warnings: &mut Vec<Finding>,
+    ) -> Result<Self, ConfigError> {
         let table = Self::settings();
-        let settings =
-            Settings::parse(&table, &properties).map_err(|it| ConfigError(joined(&it)))?;
-        for Finding { name, message, .. } in unknown(&table, &properties) {
-            tracing::warn!("the worker's setting {name}: {message}");
-        }
+        let settings = check(&table, &properties).map_err(ConfigError)?;
+        warnings.extend(unknown(&table, &properties));
         properties.insert(BOOTSTRAP.name.to_owned(), settings.text(BOOTSTRAP).to_owned());
         let mut client = Properties::from([("client.id".to_owned(), "connect-worker".to_owned())]);
         client.extend(properties.clone().into_iter().filter(|(name, _)| is_of_client(name)));
@@ -287,9 +300,7 @@ impl WorkerConfig {
             ));
         }
         let http = http(&settings)?;
-        if let Some(warning) = unreachable(&settings) {
-            tracing::warn!("{warning}");
-        }
+        warnings.extend(unreachable(&settings));
         let advertised = Advertised {
             scheme: settings.get(ADVERTISED_SCHEME).map(str::to_owned),
             host: settings.get(ADVERTISED_HOST).map(str::to_owned),
@@ -306,7 +317,7 @@ impl WorkerConfig {
             connect: Connect::from_properties(client).map_err(ConfigError::new)?,
             properties,
             providers,
-            secrets,
+            secrets: secrets.clone(),
             http,
             group_id: settings.text(GROUP).to_owned(),
             mode,
@@ -338,9 +349,8 @@ fn is_of_client(name: &str) -> bool {
 }
 
 fn unknown(table: &[Setting], properties: &Properties) -> Vec<Finding> {
-    let is_of_http = |name: &str| HttpSettings::knows(name.strip_prefix(HTTPS).unwrap_or(name));
-    let names = properties.keys().map(String::as_str);
-    Settings::unknown(table, names.filter(|name| !is_of_client(name) && !is_of_http(name)))
+    let is_of_https = |name: &str| name.strip_prefix(HTTPS).is_some_and(HttpSettings::knows);
+    unknown_settings(table, properties.keys().filter(|it| !is_of_client(it) && !is_of_https(it)))
 }
 
 fn http(settings: &Settings) -> Result<HttpSettings, ConfigError> {
@@ -366,16 +376,17 @@ fn http(settings: &Settings) -> Result<HttpSettings, ConfigError> {
 }
 
 /// Java's worker listens on all interfaces by default, so the settings for its container images have no `listeners`.
-fn unreachable(settings: &Settings) -> Option<String> {
+fn unreachable(settings: &Settings) -> Option<Finding> {
     let names = [ADVERTISED_HOST.name, ADVERTISED_PORT.name, REST_PORT.name, "rest.host.name"];
     let name = names.into_iter().find(|name| settings.given().contains_key(*name))?;
     let port = settings.get(REST_PORT).map_or_else(|| DEFAULT_PORT.to_string(), str::to_owned);
     settings.list(LISTENERS).is_empty().then(|| {
-        format!(
-            "{name} is set, but the worker listens on 127.0.0.1 alone, where neither other machines nor a container's \
+        let text = format!(
+            "it is set, but the worker listens on 127.0.0.1 alone, where neither other machines nor a container's \
              published port reach it: set listeners=http://0.0.0.0:{port} (CONNECT_LISTENERS), and set \
              authentication.method (CONNECT_AUTHENTICATION_METHOD) to KAFKA for a login, or to OPEN for none"
-        )
+        );
+        Finding::new(name, text)
     })
 }
 
@@ -513,7 +524,7 @@ mod tests {
     fn a_containers_settings_without_listeners_give_a_warning() {
         let warning = |lines| unreachable(&Settings::parse(TABLE, &properties(lines)).unwrap());
         let image = warning("rest.port=9000 rest.advertised.host.name=connect").unwrap();
-        assert!(image.contains("listeners=http://0.0.0.0:9000"), "{image}");
+        assert!(image.message.contains("listeners=http://0.0.0.0:9000"), "{image}");
         assert_eq!([warning(""), warning("rest.port=1 listeners=http://:1")], [None, None]);
     }
 

@@ -4,19 +4,47 @@ use crate::services::{Kind, Link};
 use crate::session::Clients;
 use headwater_client::{AdminClient, ClientConfig, Security};
 use headwater_http::HttpSettings;
+use headwater_http::internal::{
+    http_settings, http_table, idle_time, log_warnings, unknown_settings, with_providers,
+};
 use headwater_operations::internal::{ServiceTopics, TopicKind};
+use headwater_settings::internal::{flag, list, take, take_table, text};
+use headwater_settings::{Finding, Properties, Setting};
+use headwater_types::nearest;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::time::Duration;
 
 const DEFAULT_PORT: u16 = 9021;
-const BOOTSTRAP: &str = "bootstrap.servers";
-const READ_ONLY: &str = "read.only";
-const SERVICE_TOPICS: &str = "service.topics";
 const METHOD: &str = "authentication.method";
-const IDLE: &str = "idle.timeout.ms";
-/// The HTTP server has the same default.
-const DEFAULT_IDLE: Duration = Duration::from_secs(30);
+
+headwater_settings::table! {
+    TABLE:
+    BOOTSTRAP = text("bootstrap.servers").or("localhost:9092");
+    READ_ONLY = flag("read.only");
+    SERVICE_TOPICS = text("service.topics");
+}
+
+/// The HTTP server and the links read these.
+const OTHERS: [&str; 4] = ["host.name", "schema.registry.url", "connect.url", "sql.url"];
+
+/// A name with one of these parts may be meant to protect the console.
+const PROTECTING: [&str; 14] = [
+    "access",
+    "auth",
+    "certificate",
+    "credential",
+    "jaas",
+    "only",
+    "password",
+    "sasl",
+    "secur",
+    "ssl",
+    "tls",
+    "token",
+    "topic",
+    "user",
+];
 
 /// The settings that give the console a login of its own at the brokers.
 const OWN_LOGIN: [&str; 3] =
@@ -57,14 +85,31 @@ pub(crate) struct Login<'a> {
 }
 
 impl ConsoleConfig {
-    /// Reads the settings of `docs/console.md`, and the files that they name.
+    /// Reads the settings of `docs/console.md`, and the files that they name. It logs a warning for each name that it
+    /// does not know.
     ///
     /// # Errors
-    /// A setting is unknown or wrong, or other machines could use the console without a login.
-    pub fn from_properties(mut given: BTreeMap<String, String>) -> Result<Self, ConfigError> {
+    /// A value is wrong, a protecting setting is misspelled, or other machines could use the console without a login.
+    pub fn from_properties(given: BTreeMap<String, String>) -> Result<Self, ConfigError> {
+        log_warnings("console", |warnings| Self::read(&given, warnings)).map_err(ConfigError)
+    }
+
+    /// The same, but the caller gets the warnings.
+    #[doc(hidden)]
+    pub fn read(given: &Properties, warnings: &mut Vec<Finding>) -> Result<Self, String> {
+        with_providers(given, |resolved| Self::parse(resolved, warnings))
+    }
+
+    fn parse(mut given: Properties, warnings: &mut Vec<Finding>) -> Result<Self, ConfigError> {
+        // An empty value may come from a variable that was not set.
+        let is_empty =
+            |it: &Setting| given.get(it.name).is_some_and(|value| value.trim().is_empty());
+        if let Some(setting) = [BOOTSTRAP, READ_ONLY].into_iter().find(is_empty) {
+            return Err(plain(format!("{setting} is empty: give it a value, or remove it")));
+        }
+        let own = take_table(TABLE, &mut given).map_err(ConfigError)?;
         let mut client = take(&mut given, "client.");
-        let bootstrap = given.remove(BOOTSTRAP).unwrap_or_else(|| "localhost:9092".to_owned());
-        if client.insert(BOOTSTRAP.to_owned(), bootstrap).is_some() {
+        if client.insert(BOOTSTRAP.name.to_owned(), own.text(BOOTSTRAP).to_owned()).is_some() {
             return Err(plain("write bootstrap.servers without client. in front"));
         }
         client.entry("client.id".to_owned()).or_insert_with(|| "headwater-console".to_owned());
@@ -72,34 +117,24 @@ impl ConsoleConfig {
         let has_login = protocol.is_some_and(|it| it.starts_with("SASL"))
             && !OWN_LOGIN.iter().any(|name| client.contains_key(*name));
         let mechanisms = if has_login { take_mechanisms(&mut client)? } else { Vec::new() };
-        let named_topics = list(&given.remove(SERVICE_TOPICS).unwrap_or_default()).collect();
-        let is_read_only = match given.remove(READ_ONLY).map(|it| it.trim().to_ascii_lowercase()) {
-            None => false,
-            Some(text) => text.parse().map_err(|_| plain("read.only must be true or false"))?,
-        };
         let registry = Link::from_settings(Kind::Registry, &mut given)?;
         let connect = Link::from_settings(Kind::Connect, &mut given)?;
         let sql = Link::from_settings(Kind::Sql, &mut given)?;
-        // A misspelt `read.only` or `client.ssl.*` must not pass.
-        let is_unknown = |name: &&String| !HttpSettings::knows(name) && *name != "host.name";
-        if let Some(name) = given.keys().find(is_unknown) {
-            let advice =
-                if Security::reads(name) { "; for the brokers, put client. in front" } else { "" };
-            return Err(plain(format!("the console has no setting {name}{advice}")));
+        let known = [TABLE, &OTHERS.map(text)].concat();
+        for warning in unknown_settings(&known, given.keys()) {
+            reject_protection(&warning.name)?;
+            warnings.push(warning);
         }
-        // The HTTP server's check refuses a wrong value.
-        let idle = given.get(IDLE).and_then(|ms| ms.trim().parse().ok());
-        let idle = idle.map_or(DEFAULT_IDLE, Duration::from_millis);
         let http = http(given, has_login)?;
         let config = Self {
+            idle: idle_time(&http),
             http,
-            idle,
             client,
             has_login,
             mechanisms,
-            is_read_only,
+            is_read_only: own.flag(READ_ONLY),
             service_topics: ServiceTopics::default(),
-            named_topics,
+            named_topics: own.list(SERVICE_TOPICS).into_iter().map(str::to_owned).collect(),
             registry,
             connect,
             sql,
@@ -148,7 +183,8 @@ impl ConsoleConfig {
 /// A broker's whole list of mechanisms fits, because this skips those without a password.
 fn take_mechanisms(client: &mut BTreeMap<String, String>) -> Result<Vec<String>, ConfigError> {
     let given = client.remove("sasl.mechanism").or(client.remove("sasl.mechanisms"));
-    let mut mechanisms: Vec<_> = list(&given.unwrap_or_default().to_ascii_uppercase()).collect();
+    let mut mechanisms: Vec<_> =
+        list(&given.unwrap_or_default()).map(str::to_ascii_uppercase).collect();
     mechanisms.retain(|it| !["OAUTHBEARER", "GSSAPI"].contains(&it.as_str()));
     if mechanisms.is_empty() {
         return Err(plain("client.sasl.mechanism must name PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512"));
@@ -156,8 +192,19 @@ fn take_mechanisms(client: &mut BTreeMap<String, String>) -> Result<Vec<String>,
     Ok(mechanisms)
 }
 
-fn list(text: &str) -> impl Iterator<Item = String> {
-    text.split(',').map(str::trim).filter(|it| !it.is_empty()).map(str::to_owned)
+/// Rejects an unknown name that may be a misspelled protection, such as `readonly` or `ssl.clientauth`.
+fn reject_protection(name: &str) -> Result<(), ConfigError> {
+    let protects =
+        |name: &str| PROTECTING.iter().any(|part| name.to_ascii_lowercase().contains(part));
+    let known = [TABLE, &http_table()].concat();
+    let protections = known.iter().filter(|it| it.is_refused || protects(it.name));
+    let advice = match nearest(name, protections.map(|it| it.name)) {
+        Some(near) => format!("; did you mean {near}?"),
+        None if Security::reads(name) => "; for the brokers, put client. in front".to_owned(),
+        None if protects(name) => String::new(),
+        None => return Ok(()),
+    };
+    Err(plain(format!("the console has no setting {name}{advice}")))
 }
 
 fn http(mut given: BTreeMap<String, String>, has_login: bool) -> Result<HttpSettings, ConfigError> {
@@ -174,19 +221,9 @@ fn http(mut given: BTreeMap<String, String>, has_login: bool) -> Result<HttpSett
     {
         given.insert(METHOD.to_owned(), "OPEN".to_owned());
     }
-    HttpSettings::from_properties(&given, DEFAULT_PORT).map_err(|error| {
-        let kafka = "set client.security.protocol=SASL_SSL, so that people log in with their Kafka credentials";
-        plain(error.to_string().replace("let everybody in with authentication.method=OPEN", kafka))
-    })
-}
-
-/// Takes the settings that begin with `prefix`, and cuts it off their names.
-pub(crate) fn take(given: &mut BTreeMap<String, String>, prefix: &str) -> BTreeMap<String, String> {
-    let mut taken = BTreeMap::new();
-    given.retain(|name, value| {
-        name.strip_prefix(prefix).map(|rest| taken.insert(rest.to_owned(), value.clone())).is_none()
-    });
-    taken
+    let advice =
+        "set client.security.protocol=SASL_SSL, so that people log in with their Kafka credentials";
+    http_settings(&given, DEFAULT_PORT, advice).map_err(plain)
 }
 
 pub(crate) fn plain(error: impl Display) -> ConfigError {

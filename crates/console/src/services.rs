@@ -1,12 +1,13 @@
 //! The way to the registry, to Connect and to SQL. Only the settings name a service; no page can.
 
-use crate::config::{ConfigError, Login, plain, take};
+use crate::config::{ConfigError, Login, plain};
 use crate::failure::{Failure, Outcome};
 use axum::http::StatusCode;
 use headwater_client::http::{Authorization, Call, Response, ServiceClient, Streamed};
 use headwater_http::Principal;
 use headwater_http::internal::{ON_BEHALF_OF, WHOAMI, on_behalf_of};
 use headwater_registry_client::RegistryClient;
+use headwater_settings::internal::take;
 use parking_lot::Mutex;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;

@@ -2,20 +2,23 @@
 //! its own name at 127.0.0.1 (DNS rebinding). Other clients send none of the headers that mark a page.
 
 use crate::endpoint::Endpoint;
-use crate::settings::{Given, SettingsError};
+use crate::settings::SettingsError;
 use axum::http::{HeaderMap, HeaderValue, Method, header};
+use headwater_settings::internal::text;
+use headwater_settings::{Setting, Settings};
 use std::net::IpAddr;
 
-const ORIGINS: &str = "access.control.allow.origin";
-const METHODS: &str = "access.control.allow.methods";
-const HEADERS: &str = "access.control.allow.headers";
-const HOSTS: &str = "access.control.allow.hosts";
+headwater_settings::table! {
+    SETTINGS:
+    ORIGINS = text("access.control.allow.origin");
+    HOSTS = text("access.control.allow.hosts");
+    // These two have Jetty's defaults.
+    METHODS = text("access.control.allow.methods").or("GET,POST,HEAD");
+    HEADERS = text("access.control.allow.headers").or("X-Requested-With,Content-Type,Accept,Origin");
+}
+/// It belongs to the service.
+pub(crate) const HOST_NAME: Setting = text("host.name");
 
-pub(crate) const SETTINGS: [&str; 4] = [ORIGINS, METHODS, HEADERS, HOSTS];
-
-/// Jetty's defaults.
-const USUAL_METHODS: &str = "GET,POST,HEAD";
-const USUAL_HEADERS: &str = "X-Requested-With,Content-Type,Accept,Origin";
 /// A browser may keep the answer to a preflight request for this many seconds.
 const PREFLIGHT_AGE_S: u32 = 1800;
 
@@ -32,9 +35,9 @@ pub(crate) struct Browsers {
 }
 
 impl Browsers {
-    pub fn parse(given: Given<'_>, listeners: &[Endpoint]) -> Result<Browsers, SettingsError> {
-        let methods = given.get(METHODS).unwrap_or(USUAL_METHODS).to_ascii_uppercase();
-        let headers = given.get(HEADERS).unwrap_or(USUAL_HEADERS);
+    pub fn parse(given: &Settings, listeners: &[Endpoint]) -> Result<Browsers, SettingsError> {
+        let methods = given.text(METHODS).to_ascii_uppercase();
+        let headers = given.text(HEADERS);
         let mut preflight = HeaderMap::new();
         preflight.insert(header::ACCESS_CONTROL_MAX_AGE, PREFLIGHT_AGE_S.into());
         for (setting, name, text) in [
@@ -46,14 +49,14 @@ impl Browsers {
         }
         let mut hosts = given.list(HOSTS);
         let lists_hosts = !hosts.is_empty();
-        hosts.extend(given.get("host.name").map(str::to_owned));
-        hosts.extend(listeners.iter().map(|listener| listener.host.clone()));
-        let plain = |origin: &String| origin.trim_end_matches('/').to_ascii_lowercase();
+        hosts.extend(given.get(HOST_NAME));
+        hosts.extend(listeners.iter().map(|listener| listener.host.as_str()));
+        let plain = |origin: &str| origin.trim_end_matches('/').to_ascii_lowercase();
         Ok(Browsers {
-            origins: given.list(ORIGINS).iter().map(plain).collect(),
+            origins: given.list(ORIGINS).into_iter().map(plain).collect(),
             methods: methods.split(',').map(|method| method.trim().to_owned()).collect(),
             preflight,
-            hosts,
+            hosts: hosts.into_iter().map(str::to_owned).collect(),
             lists_hosts,
         })
     }

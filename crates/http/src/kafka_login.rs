@@ -2,7 +2,7 @@
 //!
 //! A successful login counts for a few seconds. Only a hash of the credentials is kept.
 
-use crate::settings::{Given, SettingsError};
+use crate::settings::SettingsError;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use headwater_client::{
@@ -11,6 +11,8 @@ use headwater_client::{
 };
 use headwater_security::Principal;
 use headwater_security::sasl::Mechanism;
+use headwater_settings::Settings;
+use headwater_settings::internal::{below, take_table, text};
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
@@ -20,11 +22,15 @@ use std::time::Duration;
 use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio::time::{Instant, timeout};
 
-pub(crate) const PREFIX: &str = "authentication.kafka.";
-const BOOTSTRAP: &str = "bootstrap.servers";
-const PROTOCOL: &str = "security.protocol";
-const MECHANISMS: &str = "sasl.enabled.mechanisms";
-const SUBJECT_CLAIM: &str = "sasl.oauthbearer.sub.claim.name";
+const PREFIX: &str = "authentication.kafka.";
+
+headwater_settings::table! {
+    BELOW_PREFIX:
+    BOOTSTRAP = text("bootstrap.servers");
+    PROTOCOL = text("security.protocol").or("SASL_SSL").one_of(&["SASL_SSL", "SASL_PLAINTEXT"]);
+    MECHANISMS = text("sasl.enabled.mechanisms").or("SCRAM-SHA-512,SCRAM-SHA-256,PLAIN,OAUTHBEARER");
+    SUBJECT_CLAIM = text("sasl.oauthbearer.sub.claim.name").or("sub");
+}
 
 /// A deleted user or an expired token is admitted for at most this long.
 const LOGIN_AGE_MAX: Duration = Duration::from_secs(5);
@@ -74,42 +80,30 @@ struct Success {
 }
 
 impl KafkaLogin {
-    pub fn parse(given: Given<'_>) -> Result<KafkaLogin, SettingsError> {
+    pub fn parse(given: &Settings) -> Result<KafkaLogin, SettingsError> {
         let wrong = |name: &str, text: &dyn std::fmt::Display| {
             SettingsError(format!("{PREFIX}{name}: {text}"))
         };
-        let own = given.0.iter().filter_map(|(name, value)| {
-            Some((name.strip_prefix(PREFIX)?.to_owned(), value.clone()))
-        });
-        let own: BTreeMap<String, String> = own.collect();
-        let (tls, others): (Vec<_>, Vec<_>) = own.iter().partition(|it| it.0.starts_with("ssl."));
-        let known = [BOOTSTRAP, PROTOCOL, MECHANISMS, SUBJECT_CLAIM];
-        if let Some((name, _)) = others.iter().find(|(name, _)| !known.contains(&name.as_str())) {
-            let text = format!("unknown; the names are ssl.*, {}", known.join(", "));
-            return Err(wrong(name, &text));
+        let mut tls = below(given.given(), PREFIX);
+        let own = take_table(BELOW_PREFIX, &mut tls)
+            .map_err(|it| SettingsError(format!("{PREFIX}{it}")))?;
+        if let Some(name) = tls.keys().find(|name| !name.starts_with("ssl.")) {
+            let names = format!("ssl.*, {BOOTSTRAP}, {PROTOCOL}, {MECHANISMS}, {SUBJECT_CLAIM}");
+            return Err(wrong(name, &format!("unknown; the names are {names}")));
         }
-        let own = Given(&own);
         let brokers = own.get(BOOTSTRAP).ok_or_else(|| {
-            wrong(BOOTSTRAP, &"set it to brokers' listeners that have a SASL login")
+            wrong(BOOTSTRAP.name, &"set it to brokers' listeners that have a SASL login")
         })?;
-        let beneath = match own.get(PROTOCOL).map(str::to_ascii_uppercase).as_deref() {
-            None | Some("SASL_SSL") => "SSL",
-            Some("SASL_PLAINTEXT") => "PLAINTEXT",
-            Some(_) => return Err(wrong(PROTOCOL, &"set it to SASL_SSL or SASL_PLAINTEXT")),
-        };
-        let tls = tls.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        let transport = Security::from_properties(tls.chain([(PROTOCOL, beneath)]));
-        let mechanisms =
-            own.get(MECHANISMS).unwrap_or("SCRAM-SHA-512,SCRAM-SHA-256,PLAIN,OAUTHBEARER");
-        let mechanisms = mechanisms.split(',').map(|name| Mechanism::parse(name.trim()));
+        tls.insert(PROTOCOL.name.to_owned(), own.text(PROTOCOL).replace("SASL_", ""));
+        let mechanisms = own.text(MECHANISMS).split(',').map(|name| Mechanism::parse(name.trim()));
         Ok(KafkaLogin {
-            brokers: parse_bootstrap(brokers).map_err(|error| wrong(BOOTSTRAP, &error))?,
+            brokers: parse_bootstrap(brokers).map_err(|error| wrong(BOOTSTRAP.name, &error))?,
             preferred: AtomicUsize::new(0),
-            transport: transport.map_err(|error| wrong("ssl.*", &error))?,
+            transport: Security::from_properties(tls).map_err(|error| wrong("ssl.*", &error))?,
             mechanisms: mechanisms
                 .collect::<Result<_, _>>()
-                .map_err(|it| wrong(MECHANISMS, &it))?,
-            subject_claim: own.get(SUBJECT_CLAIM).unwrap_or("sub").to_owned(),
+                .map_err(|it| wrong(MECHANISMS.name, &it))?,
+            subject_claim: own.text(SUBJECT_CLAIM).to_owned(),
             logins: Mutex::default(),
             checks: Semaphore::new(CHECKS_AT_ONCE_MAX),
         })

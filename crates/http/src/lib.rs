@@ -31,6 +31,7 @@
 mod access;
 mod body;
 mod browsers;
+mod config;
 mod connection;
 mod endpoint;
 mod fault;
@@ -73,9 +74,11 @@ pub mod internal {
         Permissions, Resource, Route, WHOAMI, failed_login, on_behalf_of, routes_in_markdown,
         topic_of_subject,
     };
+    pub use crate::config::{log_warnings, unknown_settings, with_providers};
     pub use crate::fault::Fault;
     pub use crate::login::NODE_LOGIN;
     pub use crate::ports::Ports;
+    pub use crate::settings::{idle_time, parse as http_settings, table as http_table};
     pub use crate::start_error;
     pub use crate::throttle::LoginThrottle;
     pub use headwater_security::acl::Operation;

@@ -1,6 +1,8 @@
 //! The bounds on size, time and connections, and the settings that change them.
 
-use crate::settings::{Given, SettingsError};
+use crate::settings::SettingsError;
+use headwater_settings::Settings;
+use headwater_settings::internal::number;
 use std::time::Duration;
 
 /// A body up to this size does not count against [`Limits::bodies_bytes`], so large uploads cannot keep small
@@ -44,18 +46,23 @@ pub(crate) struct Gathering {
 pub(crate) const STREAMS_MAX: u32 = 100;
 
 /// hyper cannot work with a smaller buffer.
-const HEAD_BYTES_MIN: usize = 8192;
+const HEAD_BYTES_MIN: i64 = 8192;
 /// The greatest value of any limit. It is the greatest `int` of Java.
-const VALUE_MAX: usize = i32::MAX as usize;
+const VALUE_MAX: i64 = i32::MAX as i64;
 
-pub(crate) const HEAD_BYTES: &str = "max.request.header.size";
-pub(crate) const BODY_BYTES: &str = "max.request.body.size";
-pub(crate) const BODIES_BYTES: &str = "max.buffered.body.size";
-pub(crate) const IDLE: &str = "idle.timeout.ms";
-pub(crate) const BODY_TIME: &str = "request.body.timeout.ms";
-pub(crate) const HANDLER_TIME: &str = "request.handler.timeout.ms";
-pub(crate) const STOP_TIME: &str = "shutdown.graceful.ms";
-pub(crate) const CONNECTIONS: [&str; 2] = ["server.connection.limit", "connector.connection.limit"];
+headwater_settings::table! {
+    SETTINGS:
+    HEAD_BYTES = number("max.request.header.size", HEAD_BYTES_MIN, VALUE_MAX);
+    BODY_BYTES = number("max.request.body.size", 1, VALUE_MAX);
+    BODIES_BYTES = number("max.buffered.body.size", 1, VALUE_MAX);
+    IDLE = number("idle.timeout.ms", 1, VALUE_MAX);
+    BODY_TIME = number("request.body.timeout.ms", 1, VALUE_MAX);
+    HANDLER_TIME = number("request.handler.timeout.ms", 1, VALUE_MAX);
+    STOP_TIME = number("shutdown.graceful.ms", 0, VALUE_MAX);
+    // Confluent takes 0 and -1 for no limit. The default applies then.
+    CONNECTIONS = number("server.connection.limit", -1, VALUE_MAX);
+    CONNECTOR_CONNECTIONS = number("connector.connection.limit", -1, VALUE_MAX);
+}
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Limits {
@@ -85,29 +92,27 @@ impl Limits {
         connections: 4096,
     };
 
-    pub fn parse(given: Given<'_>) -> Result<Limits, SettingsError> {
+    pub fn parse(given: &Settings) -> Result<Limits, SettingsError> {
         let usual = Limits::DEFAULT;
-        let number = |name, least| given.number(name, least..=VALUE_MAX);
-        let time = |name, least, usual| {
-            let ms = number(name, least)?;
-            Ok::<_, SettingsError>(ms.map_or(usual, |ms| Duration::from_millis(ms as u64)))
-        };
-        let body_bytes = number(BODY_BYTES, 1)?.unwrap_or(usual.body_bytes);
-        let mut connections = Vec::new();
-        // Confluent takes 0 and -1 for no limit. The default applies then.
-        for name in CONNECTIONS.into_iter().filter(|name| given.get(name) != Some("-1")) {
-            connections.extend(number(name, 0)?.filter(|limit| *limit > 0));
+        let body_bytes: usize = given.value(BODY_BYTES).unwrap_or(usual.body_bytes);
+        let bodies_bytes: usize =
+            given.value(BODIES_BYTES).unwrap_or(usual.bodies_bytes.max(body_bytes));
+        if bodies_bytes < body_bytes {
+            return Err(SettingsError(format!(
+                "{BODIES_BYTES} must be at least {BODY_BYTES}, which is {body_bytes}"
+            )));
         }
+        let limit = |setting| given.value::<usize>(setting).filter(|limit| *limit > 0);
+        let connections = [CONNECTIONS, CONNECTOR_CONNECTIONS].into_iter().filter_map(limit).min();
         Ok(Limits {
-            head_bytes: number(HEAD_BYTES, HEAD_BYTES_MIN)?.unwrap_or(usual.head_bytes),
+            head_bytes: given.value(HEAD_BYTES).unwrap_or(usual.head_bytes),
             body_bytes,
-            bodies_bytes: number(BODIES_BYTES, body_bytes)?
-                .unwrap_or(usual.bodies_bytes.max(body_bytes)),
-            idle: time(IDLE, 1, usual.idle)?,
-            body_time: time(BODY_TIME, 1, usual.body_time)?,
-            handler_time: time(HANDLER_TIME, 1, usual.handler_time)?,
-            stop_time: time(STOP_TIME, 0, usual.stop_time)?,
-            connections: connections.into_iter().min().unwrap_or(usual.connections),
+            bodies_bytes,
+            idle: given.millis(IDLE).unwrap_or(usual.idle),
+            body_time: given.millis(BODY_TIME).unwrap_or(usual.body_time),
+            handler_time: given.millis(HANDLER_TIME).unwrap_or(usual.handler_time),
+            stop_time: given.millis(STOP_TIME).unwrap_or(usual.stop_time),
+            connections: connections.unwrap_or(usual.connections),
         })
     }
 }

@@ -1,33 +1,33 @@
 //! The login: its settings, and the check of a request against a users file or at a broker.
 
 use crate::files::{self, Watched};
-use crate::kafka_login::{self, Credentials, Failure, KafkaLogin};
-use crate::settings::{Given, SettingsError};
+use crate::kafka_login::{Credentials, Failure, KafkaLogin};
+use crate::settings::SettingsError;
 use crate::throttle::LoginThrottle;
 use crate::users::{User, Users};
 use axum::http::{HeaderMap, HeaderValue, header};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use headwater_security::{Principal, Secret, jaas};
+use headwater_settings::Settings;
+use headwater_settings::internal::text;
 use parking_lot::RwLock;
 use sha2::{Digest, Sha256};
 use std::net::IpAddr;
 
-const METHOD: &str = "authentication.method";
-const REALM: &str = "authentication.realm";
-const ROLES: &str = "authentication.roles";
-const SKIP_PATHS: &str = "authentication.skip.paths";
-const USERS_FILE: &str = "authentication.users.file";
-const JAAS_FILE: &str = "java.security.auth.login.config";
 /// `USER:PASSWORD` of the node's own services. The brokers' listener for clients may not know that user.
 pub const NODE_LOGIN: &str = "authentication.node.user.info";
 
-pub(crate) const SETTINGS: [&str; 7] =
-    [METHOD, REALM, ROLES, SKIP_PATHS, USERS_FILE, JAAS_FILE, NODE_LOGIN];
-
-/// Whether the user has said that everybody may use the server.
-pub(crate) fn is_open(given: Given<'_>) -> bool {
-    given.get(METHOD).is_some_and(|method| method.eq_ignore_ascii_case("OPEN"))
+headwater_settings::table! {
+    SETTINGS:
+    METHOD = text("authentication.method").one_of(&["KAFKA", "BASIC", "NONE", "OPEN"]);
+    REALM = text("authentication.realm");
+    ROLES = text("authentication.roles");
+    SKIP_PATHS = text("authentication.skip.paths");
+    USERS_FILE = text("authentication.users.file");
+    JAAS_FILE = text("java.security.auth.login.config");
+    NODE = text(NODE_LOGIN);
+    OF_KAFKA = text("authentication.kafka.*");
 }
 
 #[derive(Debug)]
@@ -65,48 +65,45 @@ pub(crate) enum Denied {
 
 impl Login {
     /// Gives `None` if the settings ask for no login.
-    pub fn parse(given: Given<'_>) -> Result<Option<Login>, SettingsError> {
-        let method = given.get(METHOD).map(str::to_ascii_uppercase);
-        let is_kafka = method.as_deref() == Some("KAFKA");
-        let of_kafka = given.0.keys().find(|name| name.starts_with(kafka_login::PREFIX));
+    pub fn parse(given: &Settings) -> Result<Option<Login>, SettingsError> {
+        let is_kafka = given.get(METHOD) == Some("KAFKA");
+        let of_kafka = given.given().keys().find(|name| OF_KAFKA.has_name(name));
         if let Some(name) = of_kafka.filter(|_| !is_kafka) {
             return Err(SettingsError(format!("{name} has no effect without {METHOD}=KAFKA")));
         }
-        let path = match (method.as_deref(), given.get(USERS_FILE)) {
+        let path = match (given.get(METHOD), given.get(USERS_FILE)) {
             (None | Some("NONE" | "OPEN"), None) => return Ok(None),
-            (Some("KAFKA"), _) if given.0.get(ROLES).is_some_and(|it| it.trim() != "**") => {
+            (Some("KAFKA"), _)
+                if given.given().get(ROLES.name).is_some_and(|it| it.trim() != "**") =>
+            {
                 Err(format!("Kafka's users have no roles: remove {ROLES}, and use ACLs"))
             }
-            (Some("KAFKA"), None) => Ok(None),
-            (None | Some("BASIC" | "KAFKA"), Some(path)) => Ok(Some(path.to_owned())),
             (Some("BASIC"), None) => users_file_of_jaas(given).map(Some),
             (Some(method @ ("NONE" | "OPEN")), Some(_)) => Err(format!(
                 "{USERS_FILE} has no effect with {METHOD}={method}: remove one of them"
             )),
-            (Some(method), _) => {
-                Err(format!("{METHOD}={method}: Headwater offers only KAFKA, BASIC, NONE and OPEN"))
-            }
+            (_, path) => Ok(path.map(str::to_owned)),
         };
         let kafka = is_kafka.then(|| KafkaLogin::parse(given)).transpose()?;
         path.and_then(|path| Login::new(given, path, kafka)).map(Some).map_err(SettingsError)
     }
 
     fn new(
-        given: Given<'_>,
+        given: &Settings,
         path: Option<String>,
         kafka: Option<KafkaLogin>,
     ) -> Result<Login, String> {
         let realm = given.get(REALM).unwrap_or("Headwater");
         let challenge = HeaderValue::try_from(format!("Basic realm={realm:?}"))
             .map_err(|_| format!("{REALM} does not fit into a header"))?;
-        let skip_paths = given.list(SKIP_PATHS);
+        let skip_paths: Vec<_> = given.list(SKIP_PATHS).into_iter().map(str::to_owned).collect();
         let is_pattern =
             |path: &&String| path.starts_with('/') && !path.trim_end_matches("/*").contains('*');
         if let Some(path) = skip_paths.iter().find(|path| !is_pattern(path)) {
             return Err(format!("{SKIP_PATHS}: write {path} as /PATH or /PATH/*"));
         }
         let file = path.map(|path| UsersFile::read(given, path)).transpose()?;
-        let node = given.get(NODE_LOGIN).map(|login| Secret::from(Sha256::digest(login).to_vec()));
+        let node = given.get(NODE).map(|login| Secret::from(Sha256::digest(login).to_vec()));
         Ok(Login { challenge, skip_paths, file, kafka, node, throttle: LoginThrottle::default() })
     }
 
@@ -177,11 +174,13 @@ impl Login {
 }
 
 impl UsersFile {
-    fn read(given: Given<'_>, path: String) -> Result<UsersFile, String> {
+    fn read(given: &Settings, path: String) -> Result<UsersFile, String> {
         let watched = Watched::new(vec![path.clone()]);
         let users =
             Users::read(&path).map_err(|why| format!("the users file is unusable: {why}"))?;
-        let roles = if given.0.contains_key(ROLES) { given.list(ROLES) } else { vec!["**".into()] };
+        let has_roles = given.given().contains_key(ROLES.name);
+        let roles = if has_roles { given.list(ROLES) } else { vec!["**"] };
+        let roles: Vec<_> = roles.into_iter().map(str::to_owned).collect();
         if !users.all().any(|user| admits(&roles, user)) {
             return Err(format!(
                 "nobody could log in: {path} has no user, or none with a role of {ROLES}"
@@ -233,7 +232,7 @@ fn credentials(header: &HeaderValue) -> Option<Credentials> {
 }
 
 /// The section that the realm names has one module, and its option `file` names the users.
-fn users_file_of_jaas(given: Given<'_>) -> Result<String, String> {
+fn users_file_of_jaas(given: &Settings) -> Result<String, String> {
     let (Some(path), Some(realm)) = (given.get(JAAS_FILE), given.get(REALM)) else {
         return Err(format!(
             "{METHOD}=BASIC needs users: set {USERS_FILE}, or both {JAAS_FILE} and {REALM}"

@@ -6,72 +6,67 @@
 use crate::access::{self, AuthorizationSettings};
 use crate::browsers::{self, Browsers};
 use crate::endpoint::Endpoint;
-use crate::kafka_login;
 use crate::limits::{self, Limits};
 use crate::login::{self, Login};
 use crate::tls::{self, Tls};
+use headwater_settings::internal::{check, number, text};
+use headwater_settings::{Properties, Setting, Settings};
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::time::Duration;
 
-/// These settings protect a server of Confluent's in a way that this one lacks. They may be empty or `false`.
-const REFUSED: [&str; 16] = [
-    "confluent.schema.registry.authorizer.class",
-    "csrf.prevention.enable",
-    "dos.filter.enabled",
-    "enable.fips",
-    "network.traffic.rate.limit.enable",
-    "proxy.protocol.enabled",
-    "reject.options.request",
-    "resource.extension.class",
-    "resource.extension.classes",
-    "response.http.headers.config",
-    "rest.extension.classes",
-    "rest.servlet.initializor.classes",
-    "schema.registry.resource.extension.class",
-    "sni.check.enabled",
-    "ssl.spire.enabled",
-    "websocket.servlet.initializor.classes",
-];
-/// Settings of a single named listener. They are refused, too.
-const OF_ONE_LISTENER: &str = "listener.name.";
+const MAY_PROTECT: &str = "it may protect the server, so remove it only if you do not need it";
 
-/// These settings tune Jetty or the JVM, or ask for something that the server always does.
-const WITHOUT_EFFECT: [&str; 21] = [
-    "compression.enable",
-    "debug",
-    "http2.enabled",
-    "metrics.jmx.prefix",
-    "metrics.num.samples",
-    "metrics.sample.window.ms",
-    "metrics.tag.map",
-    "nosniff.prevention.enable",
-    "request.logger.name",
-    "request.queue.capacity",
-    "request.queue.capacity.growby",
-    "request.queue.capacity.init",
-    "response.mediatype.default",
-    "response.mediatype.preferred",
-    "ssl.keymanager.algorithm",
-    "ssl.keystore.reload",
-    "ssl.protocol",
-    "ssl.trustmanager.algorithm",
-    "suppress.stack.trace.response",
-    "thread.pool.max",
-    "thread.pool.min",
-];
+const fn refused(name: &'static str) -> Setting {
+    Setting::refused(name, MAY_PROTECT).or("false")
+}
 
-const OWN: [&str; 9] = [
-    "listeners",
-    "port",
-    limits::HEAD_BYTES,
-    limits::BODY_BYTES,
-    limits::BODIES_BYTES,
-    limits::IDLE,
-    limits::BODY_TIME,
-    limits::HANDLER_TIME,
-    limits::STOP_TIME,
-];
+headwater_settings::table! {
+    OWN:
+    LISTENERS = text("listeners");
+    // It is checked only if it counts.
+    PORT = text("port");
+    // These protect a server of Confluent's in a way that this one lacks.
+    OF_ONE_LISTENER = refused("listener.name.*");
+    _ = refused("confluent.schema.registry.authorizer.class");
+    _ = refused("csrf.prevention.enable");
+    _ = refused("dos.filter.enabled");
+    _ = refused("enable.fips");
+    _ = refused("network.traffic.rate.limit.enable");
+    _ = refused("proxy.protocol.enabled");
+    _ = refused("reject.options.request");
+    _ = refused("resource.extension.class");
+    _ = refused("resource.extension.classes");
+    _ = refused("response.http.headers.config");
+    _ = refused("rest.extension.classes");
+    _ = refused("rest.servlet.initializor.classes");
+    _ = refused("schema.registry.resource.extension.class");
+    _ = refused("sni.check.enabled");
+    _ = refused("ssl.spire.enabled");
+    _ = refused("websocket.servlet.initializor.classes");
+    // These tune Jetty or the JVM, or ask for something that the server always does.
+    _ = Setting::ignored("compression.enable");
+    _ = Setting::ignored("debug");
+    _ = Setting::ignored("http2.enabled");
+    _ = Setting::ignored("metrics.jmx.prefix");
+    _ = Setting::ignored("metrics.num.samples");
+    _ = Setting::ignored("metrics.sample.window.ms");
+    _ = Setting::ignored("metrics.tag.map");
+    _ = Setting::ignored("nosniff.prevention.enable");
+    _ = Setting::ignored("request.logger.name");
+    _ = Setting::ignored("request.queue.capacity");
+    _ = Setting::ignored("request.queue.capacity.growby");
+    _ = Setting::ignored("request.queue.capacity.init");
+    _ = Setting::ignored("response.mediatype.default");
+    _ = Setting::ignored("response.mediatype.preferred");
+    _ = Setting::ignored("ssl.keymanager.algorithm");
+    _ = Setting::ignored("ssl.keystore.reload");
+    _ = Setting::ignored("ssl.protocol");
+    _ = Setting::ignored("ssl.trustmanager.algorithm");
+    _ = Setting::ignored("suppress.stack.trace.response");
+    _ = Setting::ignored("thread.pool.max");
+    _ = Setting::ignored("thread.pool.min");
+}
 
 /// A server cannot start with these settings. The text names the setting and the fix, and holds no secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -102,43 +97,12 @@ impl HttpSettings {
         properties: &BTreeMap<String, String>,
         default_port: u16,
     ) -> Result<HttpSettings, SettingsError> {
-        let given = Given(properties);
-        refuse_protections(given)?;
-        let listeners = listeners(given, default_port)?;
-        let login = Login::parse(given)?.map(Arc::new);
-        let tls = Tls::parse(given, &listeners)?.map(Arc::new);
-        let needs_certificate = tls.as_ref().is_some_and(|tls| tls.requires_certificate);
-        let is_exposed =
-            |one: &&Endpoint| !(one.is_loopback() || (one.uses_tls() && needs_certificate));
-        if let Some(exposed) = listeners.iter().find(is_exposed)
-            && login.is_none()
-            && !login::is_open(given)
-        {
-            return Err(SettingsError(format!(
-                "other machines can reach the listener {exposed}, and it asks for no login: set \
-                 authentication.method=KAFKA, or set authentication.method=BASIC and authentication.users.file, or use https with \
-                 ssl.client.authentication=REQUIRED, or let everybody in with authentication.method=OPEN"
-            )));
-        }
-        let (limits, browsers) = (Limits::parse(given)?, Browsers::parse(given, &listeners)?);
-        let authorization = AuthorizationSettings::parse(given)?;
-        Ok(HttpSettings { listeners, limits, browsers, login, authorization, tls })
+        parse(properties, default_port, "let everybody in with authentication.method=OPEN")
     }
 
     /// Whether a setting belongs to the HTTP server.
     pub fn knows(name: &str) -> bool {
-        let lists: [&[&str]; 8] = [
-            &OWN,
-            &access::SETTINGS,
-            &limits::CONNECTIONS,
-            &browsers::SETTINGS,
-            &login::SETTINGS,
-            &tls::SETTINGS,
-            &REFUSED,
-            &WITHOUT_EFFECT,
-        ];
-        lists.iter().any(|list| list.contains(&name))
-            || [OF_ONE_LISTENER, kafka_login::PREFIX].iter().any(|it| name.starts_with(it))
+        table().iter().any(|setting| setting.has_name(name))
     }
 
     /// The defaults, with a free port on 127.0.0.1.
@@ -179,30 +143,58 @@ impl HttpSettings {
     }
 }
 
-fn refuse_protections(given: Given<'_>) -> Result<(), SettingsError> {
-    let is_refused = |name: &&String| {
-        let is_on = |value: &str| !value.eq_ignore_ascii_case("false");
-        name.starts_with(OF_ONE_LISTENER)
-            || (REFUSED.contains(&name.as_str()) && given.get(name).is_some_and(is_on))
-    };
-    let refused: Vec<&str> = given.0.keys().filter(is_refused).map(String::as_str).collect();
-    if refused.is_empty() {
-        return Ok(());
-    }
-    Err(SettingsError(format!(
-        "Headwater cannot honour {}. Such a setting may protect the server, so remove it only if you \
-         do not need it",
-        refused.join(", ")
-    )))
+/// The settings of the HTTP server.
+pub fn table() -> Vec<Setting> {
+    [OWN, access::SETTINGS, browsers::SETTINGS, limits::SETTINGS, login::SETTINGS, tls::SETTINGS]
+        .concat()
 }
 
-fn listeners(given: Given<'_>, default_port: u16) -> Result<Vec<Endpoint>, SettingsError> {
-    let urls = given.list("listeners");
+/// [`HttpSettings::from_properties`]. The error about an exposed listener ends with `last_advice`.
+pub fn parse(
+    properties: &Properties,
+    default_port: u16,
+    last_advice: &str,
+) -> Result<HttpSettings, SettingsError> {
+    // Even an empty value may protect a listener, as that of `authentication.roles` does.
+    if let Some(name) = properties.keys().find(|name| OF_ONE_LISTENER.has_name(name)) {
+        return Err(SettingsError(format!("{name}: it cannot be honoured: {MAY_PROTECT}")));
+    }
+    let known = [table(), vec![browsers::HOST_NAME]].concat();
+    let given = &check(&known, properties).map_err(SettingsError)?;
+    let listeners = listeners(given, default_port)?;
+    let login = Login::parse(given)?.map(Arc::new);
+    let tls = Tls::parse(given, &listeners)?.map(Arc::new);
+    let needs_certificate = tls.as_ref().is_some_and(|tls| tls.requires_certificate);
+    let is_exposed =
+        |one: &&Endpoint| !(one.is_loopback() || (one.uses_tls() && needs_certificate));
+    if let Some(exposed) = listeners.iter().find(is_exposed)
+        && login.is_none()
+        && given.get(login::METHOD) != Some("OPEN")
+    {
+        return Err(SettingsError(format!(
+            "other machines can reach the listener {exposed}, and it asks for no login: set \
+             authentication.method=KAFKA, or set authentication.method=BASIC and authentication.users.file, or use \
+             https with ssl.client.authentication=REQUIRED, or {last_advice}"
+        )));
+    }
+    let (limits, browsers) = (Limits::parse(given)?, Browsers::parse(given, &listeners)?);
+    let authorization = AuthorizationSettings::parse(given)?;
+    Ok(HttpSettings { listeners, limits, browsers, login, authorization, tls })
+}
+
+/// The value of `idle.timeout.ms`.
+pub fn idle_time(settings: &HttpSettings) -> Duration {
+    settings.limits.idle
+}
+
+fn listeners(given: &Settings, default_port: u16) -> Result<Vec<Endpoint>, SettingsError> {
+    let urls = given.list(LISTENERS);
     if urls.is_empty() {
-        let port = given.number("port", 0..=u16::MAX)?.unwrap_or(default_port);
+        let checked = check(&[number(PORT.name, 0, u16::MAX.into())], given.given());
+        let port = checked.map_err(SettingsError)?.value(PORT).unwrap_or(default_port);
         return Ok(vec![Endpoint::loopback(port)]);
     }
-    let parse = |url: &String| {
+    let parse = |url: &str| {
         Endpoint::parse(url).ok_or_else(|| {
             // The text before an `@` may be a password.
             let url = url.rsplit('@').next().unwrap_or_default();
@@ -211,33 +203,5 @@ fn listeners(given: Given<'_>, default_port: u16) -> Result<Vec<Endpoint>, Setti
             ))
         })
     };
-    urls.iter().map(parse).collect()
-}
-
-/// The properties as the user gave them.
-#[derive(Clone, Copy)]
-pub(crate) struct Given<'a>(pub &'a BTreeMap<String, String>);
-
-impl<'a> Given<'a> {
-    /// An empty value counts as none.
-    pub fn get(self, name: &str) -> Option<&'a str> {
-        self.0.get(name).map(|value| value.trim()).filter(|value| !value.is_empty())
-    }
-
-    pub fn list(self, name: &str) -> Vec<String> {
-        let items = self.get(name).unwrap_or_default().split(',').map(str::trim);
-        items.filter(|item| !item.is_empty()).map(str::to_owned).collect()
-    }
-
-    pub fn number<T: std::str::FromStr + PartialOrd + std::fmt::Display>(
-        self,
-        name: &str,
-        range: RangeInclusive<T>,
-    ) -> Result<Option<T>, SettingsError> {
-        let Some(text) = self.get(name) else { return Ok(None) };
-        text.parse().ok().filter(|number| range.contains(number)).map(Some).ok_or_else(|| {
-            let (least, most) = (range.start(), range.end());
-            SettingsError(format!("{name}={text}: set it to a whole number from {least} to {most}"))
-        })
-    }
+    urls.into_iter().map(parse).collect()
 }

@@ -2,39 +2,36 @@
 
 use crate::endpoint::Endpoint;
 use crate::files::{self, Watched};
-use crate::settings::{Given, SettingsError};
+use crate::settings::SettingsError;
 use headwater_security::Secret;
 use headwater_security::tls::{CurrentTls, ListenerTls, Sources, TlsError};
+use headwater_settings::internal::text;
+use headwater_settings::{Setting, Settings};
 use rustls::pki_types::UnixTime;
 use std::collections::BTreeMap;
 
-const CLIENT_AUTHENTICATION: &str = "ssl.client.authentication";
-/// The older name in rest-utils, and Kafka's name.
-const CLIENT_AUTH: &str = "ssl.client.auth";
-const KEY_STORE: &str = "ssl.keystore.location";
-const TRUST_STORE: &str = "ssl.truststore.location";
-const TRUSTED: &str = "ssl.truststore.certificates";
-
-pub(crate) const SETTINGS: [&str; 18] = [
-    CLIENT_AUTHENTICATION,
-    CLIENT_AUTH,
-    KEY_STORE,
-    TRUST_STORE,
-    TRUSTED,
-    "ssl.allow.dn.changes",
-    "ssl.allow.san.changes",
-    "ssl.cipher.suites",
-    "ssl.enabled.protocols",
-    "ssl.endpoint.identification.algorithm",
-    "ssl.key.password",
-    "ssl.keystore.certificate.chain",
-    "ssl.keystore.key",
-    "ssl.keystore.password",
-    "ssl.keystore.type",
-    "ssl.principal.mapping.rules",
-    "ssl.truststore.password",
-    "ssl.truststore.type",
-];
+headwater_settings::table! {
+    SETTINGS:
+    CLIENT_AUTHENTICATION = text("ssl.client.authentication");
+    // The older name in rest-utils, and Kafka's name.
+    CLIENT_AUTH = text("ssl.client.auth");
+    KEY_STORE = text("ssl.keystore.location");
+    TRUST_STORE = text("ssl.truststore.location");
+    TRUSTED = text("ssl.truststore.certificates");
+    _ = text("ssl.allow.dn.changes");
+    _ = text("ssl.allow.san.changes");
+    _ = text("ssl.cipher.suites");
+    _ = text("ssl.enabled.protocols");
+    _ = text("ssl.endpoint.identification.algorithm");
+    _ = text("ssl.key.password");
+    _ = text("ssl.keystore.certificate.chain");
+    _ = text("ssl.keystore.key");
+    _ = text("ssl.keystore.password");
+    _ = text("ssl.keystore.type");
+    _ = text("ssl.principal.mapping.rules");
+    _ = text("ssl.truststore.password");
+    _ = text("ssl.truststore.type");
+}
 
 #[derive(Debug)]
 pub(crate) struct Tls {
@@ -48,7 +45,7 @@ pub(crate) struct Tls {
 
 impl Tls {
     /// Gives `None` if no listener uses TLS.
-    pub fn parse(given: Given<'_>, listeners: &[Endpoint]) -> Result<Option<Tls>, SettingsError> {
+    pub fn parse(given: &Settings, listeners: &[Endpoint]) -> Result<Option<Tls>, SettingsError> {
         let refuse = |text: &str| Err(SettingsError(text.to_owned()));
         let client_auth = client_auth(given)?;
         if !listeners.iter().any(Endpoint::uses_tls) {
@@ -66,9 +63,11 @@ impl Tls {
                  ssl.truststore.location",
             );
         }
-        let value = |name| Some((name, Secret::from(given.0.get(name)?.trim())));
-        let mut settings: BTreeMap<_, _> = SETTINGS.into_iter().filter_map(value).collect();
-        settings.insert(CLIENT_AUTH, client_auth.into());
+        // An empty value counts here: it may be a password, or turn the check of host names off.
+        let value =
+            |it: &Setting| Some((it.name, Secret::from(given.given().get(it.name)?.trim())));
+        let mut settings: BTreeMap<_, _> = SETTINGS.iter().filter_map(value).collect();
+        settings.insert(CLIENT_AUTH.name, client_auth.into());
         let paths = [KEY_STORE, TRUST_STORE].into_iter().filter_map(|name| given.get(name));
         let stores = Watched::new(paths.map(str::to_owned).collect());
         let loaded = load(&settings).map_err(|error| SettingsError(error.to_string()))?;
@@ -100,7 +99,7 @@ impl Tls {
 }
 
 /// Kafka's word for the wish. The newer setting wins, as in rest-utils.
-fn client_auth(given: Given<'_>) -> Result<&'static str, SettingsError> {
+fn client_auth(given: &Settings) -> Result<&'static str, SettingsError> {
     let set = |name| Some((name, given.get(name)?));
     let Some((name, value)) = set(CLIENT_AUTHENTICATION).or(set(CLIENT_AUTH)) else {
         return Ok("none");

@@ -6,34 +6,37 @@ use headwater_client::ConfigError;
 use headwater_client::core::warn_without_effect;
 use headwater_client::http::{Authorization, ServiceClient};
 use headwater_client::typed::Part;
-use std::collections::BTreeMap;
-use std::str::FromStr;
+use headwater_settings::internal::{at_least, flag, number, text};
+use headwater_settings::{Kind, Properties, Setting, Settings as Checked};
 use std::time::Duration;
 
 /// Each name may have this prefix. The URL and the settings of TLS need it.
 const PREFIX: &str = "schema.registry.";
 const URL: &str = "schema.registry.url";
 
-const NAMES: &[&str] = &[
-    "auto.register.schemas",
-    "basic.auth.credentials.source",
-    "basic.auth.user.info",
-    "bearer.auth.credentials.source",
-    "bearer.auth.identity.pool.id",
-    "bearer.auth.logical.cluster",
-    "bearer.auth.token",
-    "http.connect.timeout.ms",
-    "http.read.timeout.ms",
-    "key.subject.name.strategy",
-    "max.retries",
-    "max.schemas.per.subject",
-    "normalize.schemas",
-    "retries.max.wait.ms",
-    "retries.wait.ms",
-    "use.latest.version",
-    "use.schema.id",
-    "value.subject.name.strategy",
-];
+const U32_MAX: i64 = u32::MAX as i64;
+
+headwater_settings::table! {
+    TABLE:
+    REGISTERS = flag("auto.register.schemas");
+    USER_SOURCE = text("basic.auth.credentials.source");
+    USER = text("basic.auth.user.info");
+    TOKEN_SOURCE = text("bearer.auth.credentials.source");
+    POOL = text("bearer.auth.identity.pool.id");
+    CLUSTER = text("bearer.auth.logical.cluster");
+    TOKEN = text("bearer.auth.token");
+    CONNECT_TIMEOUT = number("http.connect.timeout.ms", 0, U32_MAX);
+    READ_TIMEOUT = number("http.read.timeout.ms", 0, U32_MAX);
+    KEY_STRATEGY = text("key.subject.name.strategy").or("TopicNameStrategy");
+    RETRIES = number("max.retries", 0, U32_MAX);
+    CACHED = at_least("max.schemas.per.subject", 0);
+    NORMALIZES = flag("normalize.schemas");
+    PAUSE_MAX = number("retries.max.wait.ms", 0, U32_MAX);
+    PAUSE = number("retries.wait.ms", 0, U32_MAX);
+    USES_LATEST = flag("use.latest.version");
+    SCHEMA_ID = Setting::new("use.schema.id", Kind::Int, "");
+    VALUE_STRATEGY = text("value.subject.name.strategy").or("TopicNameStrategy");
+}
 
 /// Gives the subject of a record's schema.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -98,19 +101,16 @@ pub(crate) struct Settings {
 /// Whether a setting of this name belongs to the registry's client.
 pub(crate) fn reads(name: &str) -> bool {
     [PREFIX, "basic.auth.", "bearer.auth."].iter().any(|start| name.starts_with(start))
-        || NAMES.contains(&name)
+        || TABLE.iter().any(|it| it.name == name)
 }
-
-/// The given values by their names without the prefix.
-struct Given(BTreeMap<String, String>);
 
 impl Settings {
     pub fn new(properties: impl Iterator<Item = (String, String)>) -> Result<Self, ConfigError> {
-        let given = Given::new(properties)?;
-        let login = given.login()?;
-        let urls =
-            given.get("url").ok_or_else(|| ConfigError::value(URL, "", "the registry's URL"))?;
-        let ssl = given.0.iter().filter(|(name, _)| name.starts_with("ssl."));
+        let given = check(properties)?;
+        let login = login(&given)?;
+        let urls = given.given().get("url").filter(|urls| !urls.is_empty());
+        let urls = urls.ok_or_else(|| ConfigError::value(URL, "", "the registry's URL"))?;
+        let ssl = given.given().iter().filter(|(name, _)| name.starts_with("ssl."));
         let service = ServiceClient::from_settings(urls, ssl).map_err(|error| match error {
             ConfigError::Conflict { .. } => ConfigError::Conflict {
                 what: "the registry's URL must be like localhost:8081 or https://HOST:PORT/PATH, and \
@@ -123,35 +123,27 @@ impl Settings {
 
     /// The defaults.
     pub fn over(service: ServiceClient) -> Result<Self, ConfigError> {
-        Self::of(&Given::new(std::iter::empty())?, service)
+        Self::of(&Checked::default(), service)
     }
 
-    fn of(given: &Given, service: ServiceClient) -> Result<Self, ConfigError> {
-        let time = |name| {
-            Ok::<_, ConfigError>(
-                given.number::<u32>(name)?.map(|ms| Duration::from_millis(ms.into())),
-            )
-        };
-        let header = |header, name| Some((header, given.get(name)?.to_owned()));
-        let headers = [
-            header("target-sr-cluster", "bearer.auth.logical.cluster"),
-            header("confluent-identity-pool-id", "bearer.auth.identity.pool.id"),
-        ];
+    fn of(given: &Checked, service: ServiceClient) -> Result<Self, ConfigError> {
+        let header = |header, setting| Some((header, given.get(setting)?.to_owned()));
+        let headers =
+            [header("target-sr-cluster", CLUSTER), header("confluent-identity-pool-id", POOL)];
+        let read_timeout = given.millis(READ_TIMEOUT).filter(|time| !time.is_zero());
         Ok(Self {
             service,
             headers: headers.into_iter().flatten().collect(),
-            timeout: time("http.read.timeout.ms")?
-                .filter(|time| !time.is_zero())
-                .unwrap_or(limits::REQUEST_TIMEOUT)
-                + time("http.connect.timeout.ms")?.unwrap_or_default(),
-            retries: given.number("max.retries")?.unwrap_or(limits::RETRIES),
-            pause: time("retries.wait.ms")?.unwrap_or(limits::RETRY_PAUSE),
-            pause_max: time("retries.max.wait.ms")?.unwrap_or(limits::RETRY_PAUSE_MAX),
-            cached_max: given.number("max.schemas.per.subject")?.unwrap_or(limits::CACHED_MAX),
-            normalizes: given.flag("normalize.schemas")? == Some(true),
-            writer_schema: given.writer_schema()?,
-            key_subjects: given.strategy("key.subject.name.strategy")?,
-            value_subjects: given.strategy("value.subject.name.strategy")?,
+            timeout: read_timeout.unwrap_or(limits::REQUEST_TIMEOUT)
+                + given.millis(CONNECT_TIMEOUT).unwrap_or_default(),
+            retries: given.value(RETRIES).unwrap_or(limits::RETRIES),
+            pause: given.millis(PAUSE).unwrap_or(limits::RETRY_PAUSE),
+            pause_max: given.millis(PAUSE_MAX).unwrap_or(limits::RETRY_PAUSE_MAX),
+            cached_max: given.value(CACHED).unwrap_or(limits::CACHED_MAX),
+            normalizes: given.flag(NORMALIZES),
+            writer_schema: writer_schema(given),
+            key_subjects: strategy(given, KEY_STRATEGY)?,
+            value_subjects: strategy(given, VALUE_STRATEGY)?,
         })
     }
 
@@ -160,109 +152,88 @@ impl Settings {
     }
 }
 
-impl Given {
-    fn new(properties: impl Iterator<Item = (String, String)>) -> Result<Self, ConfigError> {
-        let mut values = BTreeMap::new();
-        for (name, value) in properties.filter(|(name, _)| reads(name)) {
-            let short = name.strip_prefix(PREFIX).unwrap_or(&name);
-            if short == "url" || short.starts_with("ssl.") || NAMES.contains(&short) {
-                values.insert(short.to_owned(), value.trim().to_owned());
-                continue;
-            }
-            let unknown = ConfigError::unknown(&name, NAMES.iter().copied().chain([URL]));
-            match unknown {
-                _ if short.starts_with("bearer.auth.") => {
-                    return Err(ConfigError::not_supported(
-                        &name,
-                        "give a token in bearer.auth.token",
-                    ));
-                }
-                ConfigError::Unknown { nearest: None, .. } if !short.contains("auth") => {
-                    warn_without_effect(&name);
-                }
-                _ => return Err(unknown),
-            }
+/// Checks the client's settings, under their names without the prefix.
+fn check(properties: impl Iterator<Item = (String, String)>) -> Result<Checked, ConfigError> {
+    let (mut values, names) = (Properties::new(), TABLE.iter().map(|it| it.name));
+    for (name, value) in properties.filter(|(name, _)| reads(name)) {
+        let short = name.strip_prefix(PREFIX).unwrap_or(&name);
+        if short == "url" || short.starts_with("ssl.") || names.clone().any(|it| it == short) {
+            values.insert(short.to_owned(), value.trim().to_owned());
+            continue;
         }
-        Ok(Self(values))
-    }
-
-    fn get(&self, name: &str) -> Option<&str> {
-        self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
-    }
-
-    fn number<N: FromStr>(&self, name: &str) -> Result<Option<N>, ConfigError> {
-        let parse =
-            |value: &str| value.parse().map_err(|_| ConfigError::value(name, value, "a number"));
-        self.get(name).map(parse).transpose()
-    }
-
-    fn flag(&self, name: &str) -> Result<Option<bool>, ConfigError> {
-        let parse = |value: &str| {
-            value
-                .to_ascii_lowercase()
-                .parse()
-                .map_err(|_| ConfigError::value(name, value, "true or false"))
-        };
-        self.get(name).map(parse).transpose()
-    }
-
-    fn login(&self) -> Result<Option<Authorization>, ConfigError> {
-        let conflict = |what| Err(ConfigError::Conflict { what });
-        let source = |name| self.get(name).map(str::to_ascii_uppercase);
-        let (user, token) = (self.get("basic.auth.user.info"), self.get("bearer.auth.token"));
-        match source("basic.auth.credentials.source").as_deref() {
-            Some("USER_INFO") if user.is_none() => {
-                return conflict("USER_INFO needs basic.auth.user.info");
+        match ConfigError::unknown(&name, names.clone().chain([URL])) {
+            _ if short.starts_with("bearer.auth.") => {
+                return Err(ConfigError::not_supported(&name, "give a token in bearer.auth.token"));
             }
-            None | Some("URL" | "USER_INFO") => {}
-            _ => return conflict("basic.auth.credentials.source must be USER_INFO or URL"),
-        }
-        match source("bearer.auth.credentials.source").as_deref() {
-            Some("STATIC_TOKEN") if token.is_none() => {
-                return conflict("STATIC_TOKEN needs bearer.auth.token");
+            ConfigError::Unknown { nearest: None, .. } if !short.contains("auth") => {
+                warn_without_effect(&name)
             }
-            None | Some("STATIC_TOKEN") => {}
-            _ => return conflict("bearer.auth.credentials.source must be STATIC_TOKEN"),
-        }
-        match (user, token) {
-            (Some(_), Some(_)) => {
-                conflict("set basic.auth.user.info or bearer.auth.token, not both")
-            }
-            (Some(user), _) if !user.contains(':') => {
-                conflict("basic.auth.user.info must be USER:PASSWORD")
-            }
-            (Some(user), _) => Ok(Some(Authorization::basic(user))),
-            (_, Some(token)) if !token.bytes().all(|byte| byte.is_ascii_graphic()) => {
-                conflict("bearer.auth.token must be the token alone, without `Bearer` or spaces")
-            }
-            (_, token) => Ok(token.map(Authorization::bearer)),
+            unknown => return Err(unknown),
         }
     }
+    // Callers match on the variants of Kafka's clients.
+    Checked::parse(TABLE, &values).map_err(|findings| {
+        let name = findings.first().map_or("", |finding| finding.name.as_str());
+        let is_flag = TABLE.iter().any(|it| it.name == name && it.kind == Kind::Boolean);
+        let value = values.get(name).map_or("", String::as_str);
+        ConfigError::value(name, value, if is_flag { "true or false" } else { "a number" })
+    })
+}
 
-    /// As in Confluent's serializers, an explicit `auto.register.schemas=true` counts most.
-    fn writer_schema(&self) -> Result<WriterSchema, ConfigError> {
-        let id = self.number::<i32>("use.schema.id")?.filter(|id| *id >= 0);
-        Ok(match (self.flag("auto.register.schemas")?, id, self.flag("use.latest.version")?) {
-            (Some(true), ..) => WriterSchema::Register,
-            (_, Some(id), _) => WriterSchema::Id(id),
-            (_, _, Some(true)) => WriterSchema::Latest,
-            (Some(false), ..) => WriterSchema::Lookup,
-            (None, ..) => WriterSchema::Register,
-        })
-    }
-
-    fn strategy(&self, name: &str) -> Result<SubjectStrategy, ConfigError> {
-        let value = self.get(name).unwrap_or("TopicNameStrategy");
-        match value.rsplit('.').next() {
-            Some("TopicNameStrategy") => Ok(SubjectStrategy::TopicName),
-            Some("RecordNameStrategy") => Ok(SubjectStrategy::RecordName),
-            Some("TopicRecordNameStrategy") => Ok(SubjectStrategy::TopicRecordName),
-            _ => Err(ConfigError::value(
-                name,
-                value,
-                "TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy",
-            )),
+fn login(given: &Checked) -> Result<Option<Authorization>, ConfigError> {
+    let conflict = |what| Err(ConfigError::Conflict { what });
+    let source = |setting| given.get(setting).map(str::to_ascii_uppercase);
+    let (user, token) = (given.get(USER), given.get(TOKEN));
+    match source(USER_SOURCE).as_deref() {
+        Some("USER_INFO") if user.is_none() => {
+            return conflict("USER_INFO needs basic.auth.user.info");
         }
+        None | Some("URL" | "USER_INFO") => {}
+        _ => return conflict("basic.auth.credentials.source must be USER_INFO or URL"),
+    }
+    match source(TOKEN_SOURCE).as_deref() {
+        Some("STATIC_TOKEN") if token.is_none() => {
+            return conflict("STATIC_TOKEN needs bearer.auth.token");
+        }
+        None | Some("STATIC_TOKEN") => {}
+        _ => return conflict("bearer.auth.credentials.source must be STATIC_TOKEN"),
+    }
+    match (user, token) {
+        (Some(_), Some(_)) => conflict("set basic.auth.user.info or bearer.auth.token, not both"),
+        (Some(user), _) if !user.contains(':') => {
+            conflict("basic.auth.user.info must be USER:PASSWORD")
+        }
+        (Some(user), _) => Ok(Some(Authorization::basic(user))),
+        (_, Some(token)) if !token.bytes().all(|byte| byte.is_ascii_graphic()) => {
+            conflict("bearer.auth.token must be the token alone, without `Bearer` or spaces")
+        }
+        (_, token) => Ok(token.map(Authorization::bearer)),
+    }
+}
+
+/// As in Confluent's serializers, an explicit `auto.register.schemas=true` counts most.
+fn writer_schema(given: &Checked) -> WriterSchema {
+    let id = given.value::<i32>(SCHEMA_ID).filter(|id| *id >= 0);
+    match (given.value::<bool>(REGISTERS), id, given.flag(USES_LATEST)) {
+        (Some(true), ..) => WriterSchema::Register,
+        (_, Some(id), _) => WriterSchema::Id(id),
+        (_, _, true) => WriterSchema::Latest,
+        (Some(false), ..) => WriterSchema::Lookup,
+        (None, ..) => WriterSchema::Register,
+    }
+}
+
+fn strategy(given: &Checked, setting: Setting) -> Result<SubjectStrategy, ConfigError> {
+    let value = given.text(setting);
+    match value.rsplit('.').next() {
+        Some("TopicNameStrategy") => Ok(SubjectStrategy::TopicName),
+        Some("RecordNameStrategy") => Ok(SubjectStrategy::RecordName),
+        Some("TopicRecordNameStrategy") => Ok(SubjectStrategy::TopicRecordName),
+        _ => Err(ConfigError::value(
+            setting.name,
+            value,
+            "TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy",
+        )),
     }
 }
 

@@ -3,30 +3,69 @@
 use crate::store::Config;
 use headwater_client::{CLIENT_SETTINGS, Security};
 use headwater_http::HttpSettings;
-use headwater_schemas::Compatibility;
+use headwater_http::internal::{log_warnings, unknown_settings, with_providers};
+use headwater_settings::internal::{flag, number, take, take_table, text};
+use headwater_settings::{Finding, Properties, Setting, Settings};
 use headwater_state_topic::{Connect, TopicSpec};
-use headwater_types::nearest;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
-use std::num::{NonZeroU16, NonZeroU32};
 use std::str::FromStr;
 use std::time::Duration;
 
 const DEFAULT_PORT: u16 = 8081;
 
 /// The highest `schema.id.min`. It cannot be lowered again, so it must leave ids for new schemas.
-const ID_MIN_MAX: i32 = 2_000_000_000;
+const ID_MIN_MAX: i64 = 2_000_000_000;
 
 /// Settings with this prefix go to the Kafka clients.
 const STORE: &str = "kafkastore.";
 const TOPIC_CONFIG: &str = "kafkastore.topic.config.";
 
-/// Protecting settings that the registry cannot honour, each with the reason.
-const REFUSED: [(&str, &str); 3] = [
-    ("confluent.schema.registry.authorizer.class", "the registry runs no Java plug-ins"),
-    ("kafkastore.update.handlers", "the registry runs no Java plug-ins"),
-    ("metadata.encoder.secret", "the registry does not encrypt metadata"),
-];
+const NO_PLUGINS: &str = "the registry runs no Java plug-ins";
+
+const fn millis(name: &'static str) -> Setting {
+    number(name, 1, u32::MAX as i64)
+}
+
+headwater_settings::table! {
+    TABLE:
+    BOOTSTRAP = text("kafkastore.bootstrap.servers");
+    ZOOKEEPER = text("kafkastore.connection.url");
+    TOPIC = text("kafkastore.topic").or("_schemas");
+    REPLICAS = number("kafkastore.topic.replication.factor", 1, u16::MAX as i64).or("3");
+    SKIPS_CHECK = flag("kafkastore.topic.skip.validation");
+    TIMEOUT = millis("kafkastore.timeout.ms");
+    FENCING = text("kafkastore.fencing").one_of(&["auto", "transactions", "none"]);
+    HEARTBEAT = millis("kafkagroup.heartbeat.interval.ms").or("1000");
+    SESSION = millis("kafkagroup.session.timeout.ms");
+    REBALANCE = millis("kafkagroup.rebalance.timeout.ms").or("30000");
+    GROUP = text("schema.registry.group.id").or("schema-registry");
+    HOST_NAME = text("host.name");
+    PEER_SCHEME = text("inter.instance.protocol").also(&["schema.registry.inter.instance.protocol"]);
+    MAY_LEAD = text("leader.eligibility").also(&["master.eligibility"]).or("true");
+    LEVEL = text("schema.compatibility.level").also(&["avro.compatibility.level"]).or("backward");
+    VALIDATES_FIELDS = flag("schema.validate.fields");
+    IS_MODE_MUTABLE = flag("mode.mutability").or("true");
+    ID_MIN = number("schema.id.min", 1, ID_MIN_MAX);
+    _ = Setting::refused("confluent.schema.registry.authorizer.class", NO_PLUGINS);
+    _ = Setting::refused("kafkastore.update.handlers", NO_PLUGINS);
+    _ = Setting::refused("metadata.encoder.secret", "the registry does not encrypt metadata");
+    _ = Setting::ignored("kafkastore.group.id");
+    _ = Setting::ignored("confluent.support.*");
+    _ = Setting::ignored("host.port*");
+    _ = Setting::ignored("init.wait.for.reader*");
+    _ = Setting::ignored("inter.instance.headers.whitelist*");
+    _ = Setting::ignored("inter.instance.listener.name*");
+    _ = Setting::ignored("kafkastore.checkpoint.*");
+    _ = Setting::ignored("kafkastore.init.*");
+    _ = Setting::ignored("kafkastore.write.max.retries*");
+    _ = Setting::ignored("kafkastore.zk.*");
+    _ = Setting::ignored("leader.connect.timeout.ms*");
+    _ = Setting::ignored("leader.election.*");
+    _ = Setting::ignored("leader.read.timeout.ms*");
+    _ = Setting::ignored("schema.cache.*");
+    _ = Setting::ignored("zookeeper.*");
+}
 
 /// The lines of Confluent's stock file that are refused with any other value. With these values they protect nothing.
 const STOCK: [(&str, &str, &str); 2] = [
@@ -42,24 +81,6 @@ const STOCK: [(&str, &str, &str); 2] = [
     ),
 ];
 
-/// The beginnings of names that change nothing here.
-const WITHOUT_EFFECT: [&str; 14] = [
-    "confluent.support.",
-    "host.port",
-    "init.wait.for.reader",
-    "inter.instance.headers.whitelist",
-    "inter.instance.listener.name",
-    "kafkastore.checkpoint.",
-    "kafkastore.init.",
-    "kafkastore.write.max.retries",
-    "kafkastore.zk.",
-    "leader.connect.timeout.ms",
-    "leader.election.",
-    "leader.read.timeout.ms",
-    "schema.cache.",
-    "zookeeper.",
-];
-
 /// How a new leader keeps the old one from writing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fence {
@@ -67,19 +88,6 @@ pub(crate) enum Fence {
     Auto,
     Transactions,
     None,
-}
-
-impl FromStr for Fence {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        match text {
-            "auto" => Ok(Self::Auto),
-            "transactions" => Ok(Self::Transactions),
-            "none" => Ok(Self::None),
-            _ => Err("it must be auto, transactions or none"),
-        }
-    }
 }
 
 /// A registry cannot start with these settings. The text names the setting.
@@ -108,46 +116,6 @@ pub struct RegistryConfig {
     pub(crate) id_min: i32,
 }
 
-/// The settings that were not read yet, and the names that were asked for.
-struct Given {
-    rest: BTreeMap<String, String>,
-    known: Vec<&'static str>,
-}
-
-impl Given {
-    /// The first name is today's, and the others are older ones.
-    fn text(&mut self, names: &[&'static str]) -> Option<(&'static str, String)> {
-        self.known.extend(names);
-        let found: Vec<_> = names
-            .iter()
-            .filter_map(|name| Some((*name, self.rest.remove(*name)?.trim().to_owned())))
-            .collect();
-        found.into_iter().find(|(_, value)| !value.is_empty())
-    }
-
-    fn name(&mut self, names: &[&'static str]) -> Option<String> {
-        self.text(names).map(|(_, value)| value)
-    }
-
-    fn parsed<T: FromStr<Err: Display>>(
-        &mut self,
-        names: &[&'static str],
-    ) -> Result<Option<T>, ConfigError> {
-        let parse = |(name, value): (_, String)| {
-            value
-                .to_ascii_lowercase()
-                .parse()
-                .map_err(|error| ConfigError(format!("{name}={value}: {error}")))
-        };
-        self.text(names).map(parse).transpose()
-    }
-
-    fn time(&mut self, name: &'static str, default_ms: u32) -> Result<Duration, ConfigError> {
-        let ms = self.parsed::<NonZeroU32>(&[name])?.map_or(default_ms, NonZeroU32::get);
-        Ok(Duration::from_millis(ms.into()))
-    }
-}
-
 impl RegistryConfig {
     /// It is named after the topic, so that registries with different groups still fence each other.
     pub(crate) fn transactional_id(&self) -> String {
@@ -158,129 +126,97 @@ impl RegistryConfig {
     ///
     /// # Errors
     /// A value is wrong, or a protecting setting cannot be honoured.
-    pub fn from_properties(mut properties: BTreeMap<String, String>) -> Result<Self, ConfigError> {
-        for (name, stock, effect) in STOCK {
-            if properties.get(name).is_some_and(|value| value.trim() == stock) {
-                properties.remove(name);
-                tracing::warn!(
-                    name,
-                    effect,
-                    "the registry ignores this line of Confluent's stock file"
-                );
-            }
-        }
-        let http = HttpSettings::from_properties(&properties, DEFAULT_PORT)
-            .map_err(|it| ConfigError(it.to_string()))?;
-        let mut given = Given { rest: properties, known: vec!["listeners"] };
-        for (name, reason) in REFUSED {
-            if given.name(&[name]).is_some() {
-                return Err(ConfigError(format!("{name} cannot be honoured: {reason}")));
-            }
-        }
-        let zookeeper = given.name(&["kafkastore.connection.url"]);
-        let bootstrap = match given.name(&["kafkastore.bootstrap.servers"]) {
-            Some(bootstrap) => bootstrap,
-            None if zookeeper.is_none() => "localhost:9092".to_owned(),
-            None => {
-                let fix = "name the brokers in kafkastore.bootstrap.servers";
-                return Err(ConfigError(format!(
-                    "kafkastore.connection.url names ZooKeeper: {fix}"
-                )));
-            }
-        };
-        let topic_name = given.name(&["kafkastore.topic"]).unwrap_or_else(|| "_schemas".to_owned());
-        let replicas = given.parsed::<NonZeroU16>(&["kafkastore.topic.replication.factor"])?;
-        let checks = given.parsed(&["kafkastore.topic.skip.validation"])? != Some(true);
-        // Confluent's default of 500 ms would leave writes in doubt whenever a broker restarts.
-        let timeout = given.time("kafkastore.timeout.ms", 1)?.max(Duration::from_secs(10));
-        let mut topic = TopicSpec::new(&topic_name)
-            .replication_factor(
-                replicas.map_or(3, |it| i16::try_from(it.get()).unwrap_or(i16::MAX)),
-            )
-            .check(checks)
-            .timeout(timeout);
-        let level = ["schema.compatibility.level", "avro.compatibility.level"];
-        let defaults = Config {
-            compatibility_level: Some(given.parsed(&level)?.unwrap_or(Compatibility::Backward)),
-            validate_fields: given.parsed(&["schema.validate.fields"])?.filter(|on| *on),
-            ..Config::default()
-        };
-        let heartbeat_interval = given.time("kafkagroup.heartbeat.interval.ms", 1_000)?;
-        // Brokers allow 6 s at least. Slower heartbeats get the default of Confluent's registry.
-        let session_ms = if heartbeat_interval.as_millis() <= 2_000 { 6_000 } else { 10_000 };
-        let session_timeout = given.time("kafkagroup.session.timeout.ms", session_ms)?;
-        if heartbeat_interval >= session_timeout {
-            let rule =
-                "kafkagroup.heartbeat.interval.ms must be below kafkagroup.session.timeout.ms";
-            return Err(ConfigError(rule.to_owned()));
-        }
-        let rebalance_timeout = given.time("kafkagroup.rebalance.timeout.ms", 30_000)?;
-        let fence = given.parsed(&["kafkastore.fencing"])?.unwrap_or(Fence::Auto);
-        let group_id = given.name(&["schema.registry.group.id"]);
-        let host_name = given.name(&["host.name"]);
-        let peer_scheme =
-            given.name(&["inter.instance.protocol", "schema.registry.inter.instance.protocol"]);
-        if let Some(scheme) = &peer_scheme
-            && !http.listeners().iter().any(|it| it.scheme.eq_ignore_ascii_case(scheme))
-        {
-            return Err(ConfigError(format!(
-                "inter.instance.protocol={scheme}: no listener has this scheme"
-            )));
-        }
-        let may_lead = given.parsed(&["leader.eligibility", "master.eligibility"])?.unwrap_or(true);
-        let mode_is_mutable = given.parsed(&["mode.mutability"])?.unwrap_or(true);
-        let id_min = given.parsed(&["schema.id.min"])?.unwrap_or(1);
-        if !(1..=ID_MIN_MAX).contains(&id_min) {
-            return Err(ConfigError(format!("schema.id.min must be from 1 to {ID_MIN_MAX}")));
-        }
-        // Confluent's registry reads the topic in a group of this name. Ours needs none.
-        given.name(&["kafkastore.group.id"]);
+    pub fn from_properties(properties: BTreeMap<String, String>) -> Result<Self, ConfigError> {
+        log_warnings("registry", |warnings| Self::read(&properties, warnings)).map_err(ConfigError)
+    }
 
+    /// The same, but the caller gets the warnings.
+    #[doc(hidden)]
+    pub fn read(given: &Properties, warnings: &mut Vec<Finding>) -> Result<Self, String> {
+        with_providers(given, |resolved| Self::parse(resolved, warnings))
+    }
+
+    fn parse(mut given: Properties, warnings: &mut Vec<Finding>) -> Result<Self, String> {
+        for (name, stock, effect) in STOCK {
+            if given.get(name).is_some_and(|value| value.trim() == stock) {
+                given.remove(name);
+                let text = format!("this line of Confluent's stock file is ignored, so {effect}");
+                warnings.push(Finding::new(name, text));
+            }
+        }
+        let settings = take_table(TABLE, &mut given)?;
+        let topic_configs = take(&mut given, TOPIC_CONFIG);
         let mut client = vec![("client.id".to_owned(), "schema-registry".to_owned())];
-        for (name, value) in given.rest {
+        given.retain(|name, value| {
             let of_client = name.strip_prefix(STORE).filter(|name| {
                 Security::reads(name) || CLIENT_SETTINGS.iter().any(|(known, _)| known == name)
             });
-            if let Some(name) = name.strip_prefix(TOPIC_CONFIG) {
-                topic = topic.config(name, value);
-            } else if let Some(name) = of_client {
-                client.push((name.to_owned(), value));
-            } else if !HttpSettings::knows(&name)
-                && !WITHOUT_EFFECT.iter().any(|it| name.starts_with(it))
-            {
-                let similar = nearest(&name, given.known.iter().copied());
-                tracing::warn!(
-                    name,
-                    similar,
-                    "the registry does not know this setting, and ignores it"
-                );
-            }
+            client.extend(of_client.map(|name| (name.to_owned(), value.clone())));
+            of_client.is_none()
+        });
+        warnings.extend(unknown_settings(TABLE, given.keys()));
+        let http = HttpSettings::from_properties(settings.given(), DEFAULT_PORT)
+            .map_err(|it| it.to_string())?;
+        if settings.get(ZOOKEEPER).is_some() && settings.get(BOOTSTRAP).is_none() {
+            return Err(format!("{ZOOKEEPER} names ZooKeeper: name the brokers in {BOOTSTRAP}"));
         }
-        client.push(("bootstrap.servers".to_owned(), usable_brokers(&bootstrap, &client)?));
-        let connect = Connect::from_properties(client)
-            .map_err(|it| ConfigError(format!("{STORE}*: {it}")))?;
+        let bootstrap = settings.get(BOOTSTRAP).unwrap_or("localhost:9092");
+        client.push(("bootstrap.servers".to_owned(), usable_brokers(bootstrap, &client)?));
+        let time = |setting| settings.millis(setting).unwrap_or_default();
+        let topic = TopicSpec::new(settings.text(TOPIC))
+            .replication_factor(i16::try_from(settings.number(REPLICAS)).unwrap_or(i16::MAX))
+            .check(!settings.flag(SKIPS_CHECK))
+            // Confluent's default of 500 ms would leave writes in doubt whenever a broker restarts.
+            .timeout(time(TIMEOUT).max(Duration::from_secs(10)));
+        // Brokers allow 6 s at least. Slower heartbeats get the default of Confluent's registry.
+        let usual = Duration::from_secs(if settings.number(HEARTBEAT) <= 2_000 { 6 } else { 10 });
+        let session_timeout = settings.millis(SESSION).unwrap_or(usual);
+        if time(HEARTBEAT) >= session_timeout {
+            return Err(format!("{HEARTBEAT} must be below {SESSION}"));
+        }
+        if let Some(scheme) = settings.get(PEER_SCHEME)
+            && !http.listeners().iter().any(|it| it.scheme.eq_ignore_ascii_case(scheme))
+        {
+            return Err(format!("{PEER_SCHEME}={scheme}: no listener has this scheme"));
+        }
         Ok(Self {
             http,
-            connect,
-            topic,
-            topic_name,
-            fence,
-            group_id: group_id.unwrap_or_else(|| "schema-registry".to_owned()),
-            host_name,
-            peer_scheme,
-            may_lead,
+            connect: Connect::from_properties(client).map_err(|it| format!("{STORE}*: {it}"))?,
+            topic: topic_configs
+                .iter()
+                .fold(topic, |topic, (name, value)| topic.config(name, value)),
+            topic_name: settings.text(TOPIC).to_owned(),
+            fence: match settings.text(FENCING) {
+                "transactions" => Fence::Transactions,
+                "none" => Fence::None,
+                _ => Fence::Auto,
+            },
+            group_id: settings.text(GROUP).to_owned(),
+            host_name: settings.value(HOST_NAME),
+            peer_scheme: settings.value(PEER_SCHEME),
+            may_lead: parsed(&settings, MAY_LEAD)?,
             session_timeout,
-            heartbeat_interval,
-            rebalance_timeout,
-            defaults,
-            mode_is_mutable,
-            id_min,
+            heartbeat_interval: time(HEARTBEAT),
+            rebalance_timeout: time(REBALANCE),
+            defaults: Config {
+                compatibility_level: Some(parsed(&settings, LEVEL)?),
+                validate_fields: settings.flag(VALIDATES_FIELDS).then_some(true),
+                ..Config::default()
+            },
+            mode_is_mutable: settings.flag(IS_MODE_MUTABLE),
+            id_min: settings.value(ID_MIN).unwrap_or(1),
         })
     }
 }
 
+/// Unlike a kind in the table, this lets an older name have any value while the newer one is set.
+fn parsed<T: FromStr<Err: Display>>(settings: &Settings, setting: Setting) -> Result<T, String> {
+    let value = settings.text(setting);
+    value.to_ascii_lowercase().parse().map_err(|error| format!("{setting}={value}: {error}"))
+}
+
 /// Confluent's list of brokers may give each a protocol, as in `SSL://kafka:9093`. Only those with the configured one count.
-fn usable_brokers(list: &str, client: &[(String, String)]) -> Result<String, ConfigError> {
+fn usable_brokers(list: &str, client: &[(String, String)]) -> Result<String, String> {
     let configured = client.iter().find(|(name, _)| name == "security.protocol");
     let protocol = configured.map_or("PLAINTEXT", |(_, value)| value.trim());
     let usable = list.split(',').map(str::trim).filter_map(|entry| match entry.split_once("://") {
@@ -288,9 +224,9 @@ fn usable_brokers(list: &str, client: &[(String, String)]) -> Result<String, Con
         None => Some(entry),
     });
     match usable.collect::<Vec<_>>().join(",") {
-        none if none.is_empty() => Err(ConfigError(format!(
+        none if none.is_empty() => Err(format!(
             "no broker in kafkastore.bootstrap.servers has the protocol of kafkastore.security.protocol={protocol}"
-        ))),
+        )),
         addresses => Ok(addresses),
     }
 }

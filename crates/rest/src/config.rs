@@ -5,42 +5,62 @@ use crate::limits::{ANSWER_BYTES_MAX, INSTANCES_MAX, READERS_MAX};
 use headwater_client::{CLIENT_SETTINGS, ClientConfig, Security};
 use headwater_consumer::ConsumerConfig;
 use headwater_http::HttpSettings;
+use headwater_http::internal::{log_warnings, unknown_settings, with_providers};
 use headwater_producer::ProducerConfig;
 use headwater_registry_client::RegistryClient;
+use headwater_settings::internal::{at_least, flag, number, take, take_table, text};
+use headwater_settings::{Finding, Properties, Setting, Settings};
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
-use std::str::FromStr;
 use std::time::Duration;
-
-type Properties = BTreeMap<String, String>;
 
 const DEFAULT_PORT: u16 = 8082;
 const REGISTRY: &str = "schema.registry.";
 
-/// Protecting settings that the proxy cannot honour, each with the reason. They may be empty, `false` or 0.
-const REFUSED: [(&str, &str); 7] = [
-    ("kafka.rest.resource.extension.class", "the proxy runs no Java plug-ins"),
-    (
-        "confluent.rest.auth.propagate.method",
-        "set authentication.method=KAFKA, and the callers' ACLs apply",
-    ),
-    ("rate.limit.enable", "give the proxy's Kafka user a quota"),
-    ("api.v3.produce.rate.limit.enabled", "give the proxy's Kafka user a quota"),
-    ("api.v3.produce.request.size.limit.max.bytes", "set max.request.body.size"),
-    ("api.endpoints.allowlist", "limit the callers with ACLs"),
-    ("api.endpoints.blocklist", "limit the callers with ACLs"),
-];
+const USE_QUOTA: &str = "give the proxy's Kafka user a quota";
+const USE_ACLS: &str = "limit the callers with ACLs";
 
-/// These settings tune the Java proxy.
-const WITHOUT_EFFECT: [&str; 7] = [
-    "consumer.iterator.backoff.ms",
-    "consumer.iterator.timeout.ms",
-    "consumer.threads",
-    "id",
-    "producer.threads",
-    "simpleconsumer.pool.size.max",
-    "zookeeper.connect",
-];
+/// A protecting setting that the proxy cannot honour.
+const fn refused(name: &'static str, fix: &'static str) -> Setting {
+    Setting::refused(name, fix).one_of(&["false", "0"])
+}
+
+headwater_settings::table! {
+    TABLE:
+    ADVERTISED = text("advertised.listeners");
+    HOST_NAME = text("host.name");
+    SERVES_V2 = flag("api.v2.enable").or("true");
+    SERVES_V3 = flag("api.v3.enable").or("true");
+    INSTANCE_TIMEOUT = at_least("consumer.instance.timeout.ms", 0).or("300000");
+    INSTANCES = at_least("consumer.instances.max", 0);
+    FETCH_WAIT = at_least("consumer.request.timeout.ms", 0).or("1000");
+    ANSWER_BYTES = at_least("consumer.request.max.bytes", 0);
+    FETCH_BYTES = at_least("fetch.min.bytes", i64::MIN).or("-1");
+    READERS = number("stream.readers.max", 0, u16::MAX as i64);
+    _ = refused("kafka.rest.resource.extension.class", "the proxy runs no Java plug-ins");
+    _ = refused("confluent.rest.auth.propagate.method", "set authentication.method=KAFKA, and the callers' ACLs apply");
+    _ = refused("rate.limit.enable", USE_QUOTA);
+    _ = refused("api.v3.produce.rate.limit.enabled", USE_QUOTA);
+    _ = refused("api.v3.produce.request.size.limit.max.bytes", "set max.request.body.size");
+    _ = refused("api.endpoints.allowlist", USE_ACLS);
+    _ = refused("api.endpoints.blocklist", USE_ACLS);
+    // These tune the Java proxy.
+    _ = Setting::ignored("consumer.iterator.backoff.ms");
+    _ = Setting::ignored("consumer.iterator.timeout.ms");
+    _ = Setting::ignored("consumer.threads");
+    _ = Setting::ignored("id");
+    _ = Setting::ignored("producer.threads");
+    _ = Setting::ignored("simpleconsumer.pool.size.max");
+    _ = Setting::ignored("zookeeper.connect");
+}
+
+// The proxy reads these among the settings of the registry's client.
+headwater_settings::table! {
+    OF_SERIALIZERS:
+    REGISTERS = flag("auto.register.schemas").or("true");
+    KEY_STRATEGY = text("key.subject.name.strategy");
+    VALUE_STRATEGY = text("value.subject.name.strategy");
+}
 
 const CLIENT_DEFAULTS: [(&str, &str); 2] =
     [("bootstrap.servers", "localhost:9092"), ("client.id", "headwater-rest")];
@@ -86,46 +106,46 @@ impl RestConfig {
     /// # Errors
     /// A value is wrong, or a protecting setting cannot be honoured.
     pub fn from_properties(properties: BTreeMap<String, String>) -> Result<Self, ConfigError> {
-        let http = HttpSettings::from_properties(&properties, DEFAULT_PORT);
-        let http = http.map_err(|error| ConfigError(error.to_string()))?;
-        let mut given = Given(properties);
-        for (name, reason) in REFUSED {
-            if given
-                .text(name)
-                .is_some_and(|value| value != "0" && !value.eq_ignore_ascii_case("false"))
-            {
-                return Err(ConfigError(format!("{name} cannot be honoured: {reason}")));
-            }
-        }
-        given.0.retain(|name, _| !WITHOUT_EFFECT.contains(&name.as_str()));
-        // The proxy's own settings come first, because some of them begin with `consumer.`.
-        let instance_timeout = given.parsed("consumer.instance.timeout.ms", 300_000)?;
-        let fetch_wait = given.parsed("consumer.request.timeout.ms", 1_000)?;
-        let instances_max = given.parsed("consumer.instances.max", INSTANCES_MAX)?;
-        let answer_bytes_max = given.parsed("consumer.request.max.bytes", ANSWER_BYTES_MAX)?;
+        log_warnings("rest", |warnings| Self::read(&properties, warnings)).map_err(ConfigError)
+    }
 
-        let mut registry = given.of_registry();
-        let mut clients = given.extract(is_of_clients);
+    /// The same, but the caller gets the warnings.
+    #[doc(hidden)]
+    pub fn read(given: &Properties, warnings: &mut Vec<Finding>) -> Result<Self, String> {
+        with_providers(given, |resolved| Self::parse(resolved, warnings))
+    }
+
+    fn parse(mut given: Properties, warnings: &mut Vec<Finding>) -> Result<Self, ConfigError> {
+        // The proxy's own settings come first, because some of them begin with `consumer.`.
+        let own = take_table(TABLE, &mut given).map_err(ConfigError)?;
+        let mut registry = of_registry(&mut given);
+        let serializers = take_table(OF_SERIALIZERS, &mut registry).map_err(ConfigError)?;
+        let mut clients = extract(&mut given, is_of_clients);
         if let Some(name) = clients.keys().find(|name| Security::reads(name)) {
             return Err(ConfigError(format!("{name} needs the prefix of its use: client.{name}")));
         }
-        clients.extend(given.0.remove_entry("client.id"));
-        clients.extend(given.take("client."));
+        clients.extend(given.remove_entry("client.id"));
+        clients.extend(take(&mut given, "client."));
         let with = |defaults: &[(&str, &str)], own: Properties| -> Properties {
             let defaults = CLIENT_DEFAULTS.iter().chain(defaults);
             let defaults = defaults.map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
             defaults.chain(clients.clone()).chain(own).collect()
         };
-        let admin = with(&[], given.take("admin."));
-        let producer = with(&PRODUCER_DEFAULTS, given.take("producer."));
-        let consumer = with(&CONSUMER_DEFAULTS, given.take("consumer."));
+        let admin = with(&[], take(&mut given, "admin."));
+        let producer = with(&PRODUCER_DEFAULTS, take(&mut given, "producer."));
+        let consumer = with(&CONSUMER_DEFAULTS, take(&mut given, "consumer."));
+        let known =
+            [TABLE, OF_SERIALIZERS, &["bootstrap.servers", "schema.registry.url"].map(text)]
+                .concat();
+        warnings.extend(unknown_settings(&known, given.keys()));
 
+        let http = HttpSettings::from_properties(own.given(), DEFAULT_PORT);
         let mut config = Self {
-            http,
-            advertised: advertised(given.text("advertised.listeners"))?,
-            host_name: given.text("host.name"),
-            serves_v2: given.parsed("api.v2.enable", true)?,
-            serves_v3: given.parsed("api.v3.enable", true)?,
+            http: http.map_err(|error| ConfigError(error.to_string()))?,
+            advertised: advertised(own.get(ADVERTISED))?,
+            host_name: own.value(HOST_NAME),
+            serves_v2: own.flag(SERVES_V2),
+            serves_v3: own.flag(SERVES_V3),
             admin: Security::with_config(admin, ClientConfig::from_properties)
                 .map_err(about("client.* or admin.*"))?,
             lingers: producer.contains_key("linger.ms"),
@@ -133,28 +153,28 @@ impl RestConfig {
                 .map_err(about("client.* or producer.*"))?,
             consumer: Security::with_config(consumer, ConsumerConfig::from_properties)
                 .map_err(about("client.* or consumer.*"))?,
-            registers_schemas: registry.parsed("auto.register.schemas", true)?,
-            key_strategy: registry.strategy("key.subject.name.strategy")?,
-            value_strategy: registry.strategy("value.subject.name.strategy")?,
+            registers_schemas: serializers.flag(REGISTERS),
+            key_strategy: strategy(&serializers, KEY_STRATEGY)?,
+            value_strategy: strategy(&serializers, VALUE_STRATEGY)?,
             registry: None,
-            instance_timeout: Duration::from_millis(instance_timeout),
-            instances_max,
-            readers_max: given.parsed("stream.readers.max", READERS_MAX)?.into(),
-            fetch_wait: Duration::from_millis(fetch_wait),
-            fetch_bytes_min: given.parsed("fetch.min.bytes", -1)?,
-            answer_bytes_max,
+            instance_timeout: own.millis(INSTANCE_TIMEOUT).unwrap_or_default(),
+            instances_max: own.value(INSTANCES).unwrap_or(INSTANCES_MAX),
+            readers_max: own.value::<u16>(READERS).unwrap_or(READERS_MAX).into(),
+            fetch_wait: own.millis(FETCH_WAIT).unwrap_or_default(),
+            fetch_bytes_min: own.number(FETCH_BYTES),
+            answer_bytes_max: own.value(ANSWER_BYTES).unwrap_or(ANSWER_BYTES_MAX),
         };
-        if let Some(url) = registry.text("url") {
-            registry.0.insert("url".to_owned(), url);
-            let named = registry.0.iter().map(|(name, value)| (format!("{REGISTRY}{name}"), value));
+        if registry.get("url").is_some_and(|url| !url.trim().is_empty()) {
+            let named = registry.iter().map(|(name, value)| (format!("{REGISTRY}{name}"), value));
             let client = RegistryClient::from_properties(named);
             config.registry = Some(client.map_err(about("schema.registry.*"))?);
+        } else {
+            let idle = registry.keys().filter(|name| *name != "url");
+            let text = "it has no effect without schema.registry.url";
+            warnings.extend(idle.map(|name| Finding::new(format!("{REGISTRY}{name}"), text)));
         }
         let settings = &mut config.consumer.1.settings;
         settings.prefetch_bytes = usize::try_from(settings.fetch_max_bytes).unwrap_or_default();
-        for name in given.0.keys().filter(|name| !HttpSettings::knows(name)) {
-            tracing::warn!(name, "the REST proxy does not know this setting");
-        }
         Ok(config)
     }
 }
@@ -165,8 +185,8 @@ fn is_of_clients(name: &str) -> bool {
     is_common || name == "security.protocol" || name.starts_with("sasl.")
 }
 
-fn advertised(listeners: Option<String>) -> Result<Option<String>, ConfigError> {
-    let Some(first) = listeners.as_deref().and_then(|it| it.split(',').next()) else {
+fn advertised(listeners: Option<&str>) -> Result<Option<String>, ConfigError> {
+    let Some(first) = listeners.and_then(|it| it.split(',').next()) else {
         return Ok(None);
     };
     match first.starts_with("http://") || first.starts_with("https://") {
@@ -179,53 +199,31 @@ fn about<E: Display>(settings: &'static str) -> impl Fn(E) -> ConfigError {
     move |error| ConfigError(format!("{settings}: {error}"))
 }
 
-/// The settings that were not read yet.
-struct Given(Properties);
-
-impl Given {
-    fn text(&mut self, name: &str) -> Option<String> {
-        self.0.remove(name).map(|it| it.trim().to_owned()).filter(|it| !it.is_empty())
+fn strategy(settings: &Settings, setting: Setting) -> Result<Strategy, ConfigError> {
+    match settings.get(setting).and_then(|class| class.rsplit('.').next()) {
+        None | Some("TopicNameStrategy") => Ok(Strategy::Topic),
+        Some("RecordNameStrategy") => Ok(Strategy::Record),
+        Some("TopicRecordNameStrategy") => Ok(Strategy::TopicRecord),
+        Some(other) => Err(ConfigError(format!("{setting}: there is no strategy {other}"))),
     }
+}
 
-    fn parsed<T: FromStr<Err: Display>>(&mut self, name: &str, usual: T) -> Result<T, ConfigError> {
-        let Some(value) = self.text(name) else { return Ok(usual) };
-        let parsed = value.to_ascii_lowercase().parse();
-        parsed.map_err(|error| ConfigError(format!("{name}={value}: {error}")))
-    }
+fn extract(given: &mut Properties, is_wanted: impl Fn(&str) -> bool) -> Properties {
+    let taken;
+    (taken, *given) = std::mem::take(given).into_iter().partition(|it| is_wanted(&it.0));
+    taken
+}
 
-    fn strategy(&mut self, name: &str) -> Result<Strategy, ConfigError> {
-        match self.text(name).as_deref().and_then(|class| class.rsplit('.').next()) {
-            None | Some("TopicNameStrategy") => Ok(Strategy::Topic),
-            Some("RecordNameStrategy") => Ok(Strategy::Record),
-            Some("TopicRecordNameStrategy") => Ok(Strategy::TopicRecord),
-            Some(other) => Err(ConfigError(format!("{name}: there is no strategy {other}"))),
+/// Takes the settings of the registry's client, and cuts their prefixes off. Files give them to any client.
+fn of_registry(given: &mut Properties) -> Properties {
+    let mut found = Properties::new();
+    for prefix in ["consumer.", "producer.", "client.", ""] {
+        let is_wanted = |name: &str| name.strip_prefix(prefix).is_some_and(RegistryClient::reads);
+        for (name, value) in extract(given, is_wanted) {
+            found.insert(name.replacen(prefix, "", 1).replacen(REGISTRY, "", 1), value);
         }
     }
-
-    fn extract(&mut self, is_wanted: impl Fn(&str) -> bool) -> Properties {
-        let taken;
-        (taken, self.0) = std::mem::take(&mut self.0).into_iter().partition(|it| is_wanted(&it.0));
-        taken
-    }
-
-    /// Takes the settings that begin with `prefix`, and cuts it off.
-    fn take(&mut self, prefix: &str) -> Properties {
-        let taken = self.extract(|name| name.starts_with(prefix)).into_iter();
-        taken.map(|(name, value)| (name.replacen(prefix, "", 1), value)).collect()
-    }
-
-    /// Takes the settings of the registry's client, and cuts their prefixes off. Files give them to any client.
-    fn of_registry(&mut self) -> Given {
-        let mut found = Properties::new();
-        for prefix in ["consumer.", "producer.", "client.", ""] {
-            let is_wanted =
-                |name: &str| name.strip_prefix(prefix).is_some_and(RegistryClient::reads);
-            for (name, value) in self.extract(is_wanted) {
-                found.insert(name.replacen(prefix, "", 1).replacen(REGISTRY, "", 1), value);
-            }
-        }
-        Given(found)
-    }
+    found
 }
 
 impl fmt::Debug for RestConfig {

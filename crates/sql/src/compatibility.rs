@@ -1,7 +1,7 @@
 //! Settings for ksqlDB that the server can ignore or translate without harm.
 
 use crate::config::STREAMS;
-use std::collections::BTreeMap;
+use headwater_settings::{Finding, Properties};
 
 /// Settings with these prefixes only tune or monitor Java's Kafka Streams.
 const JAVA_ONLY: [&str; 12] = [
@@ -20,10 +20,10 @@ const JAVA_ONLY: [&str; 12] = [
 ];
 
 /// Removes the settings that only Java can use, each with a warning, and updates old values.
-pub(crate) fn adapt(properties: &mut BTreeMap<String, String>) {
+pub(crate) fn adapt(properties: &mut Properties, warnings: &mut Vec<Finding>) {
     properties.retain(|name, value| {
         if is_java_only(name, value) {
-            tracing::warn!(name, "this setting has no effect on the SQL server");
+            warnings.push(Finding::new(name, "it has no effect on the SQL server"));
             return false;
         }
         *value = current_value(name, value).to_owned();

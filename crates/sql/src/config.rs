@@ -8,17 +8,19 @@ use crate::topics::Patterns;
 use headwater_client::{CLIENT_SETTINGS, Security};
 use headwater_formats::Value;
 use headwater_http::HttpSettings;
-use headwater_http::internal::AUTHORIZATION_ENABLED;
+use headwater_http::internal::{
+    AUTHORIZATION_ENABLED, log_warnings, unknown_settings, with_providers,
+};
 use headwater_registry_client::RegistryClient;
+use headwater_settings::internal::{at_least, check, flag, number, take, take_table, text};
+use headwater_settings::{Finding, Kind, Properties, Setting, Settings as Checked};
 use headwater_sql_expr::{Category, Functions};
 use headwater_sql_plan::Settings;
 use headwater_state_topic::Connect;
 use headwater_streams::StreamsConfig;
-use headwater_types::nearest;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::path::PathBuf;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -27,27 +29,71 @@ const DEFAULT_PORT: u16 = 8088;
 /// The names of the server's own topics, groups and transactional ids begin so.
 pub(crate) const PREFIX: &str = "_headwater-sql-";
 pub(crate) const STREAMS: &str = "ksql.streams.";
-pub(crate) const VALIDATOR: &str = "ksql.access.validator.enable";
+pub(crate) const STANDBYS: &str = "num.standby.replicas";
+const REGISTRY: &str = "ksql.schema.registry.";
 
 /// A topic's name must also hold the query's id and the name of a store.
 const SERVICE_ID_BYTES_MAX: usize = 64;
 
-/// Protecting settings that the server cannot honour, each with the reason.
-const REFUSED: [(&str, &str); 9] = [
-    ("ksql.queries.file", "the server has no headless mode; run the file with `headwater sql -f`"),
-    ("ksql.security.extension.class", "the server runs no Java plug-ins"),
-    ("ksql.authentication.plugin.class", "the server runs no Java plug-ins"),
-    ("ksql.connect.request.headers.plugin", "the server runs no Java plug-ins"),
-    ("ksql.resource.extension.class", "the server runs no Java plug-ins"),
-    ("ksql.internal.ssl.client.authentication", "set ssl.client.authentication for all listeners"),
-    ("ksql.query.pull.max.qps", "the server has no limit on rates"),
-    ("ksql.query.pull.max.hourly.bandwidth.megabytes", "the server has no limit on rates"),
-    ("ksql.query.pull.max.concurrent.requests", "set server.connection.limit"),
-];
+const NO_PLUGINS: &str = "the server runs no Java plug-ins";
+const NO_RATES: &str = "the server has no limit on rates";
+
+/// A protecting setting that the server cannot honour.
+const fn refused(name: &'static str, reason: &'static str) -> Setting {
+    Setting::refused(name, reason).or("none")
+}
+
+headwater_settings::table! {
+    TABLE:
+    SERVICE_ID = text("ksql.service.id").or("default_");
+    INTERNAL_LISTENER = text("ksql.internal.listener");
+    ADVERTISED = text("ksql.advertised.listener");
+    REPLICAS = number("ksql.internal.topic.replicas", -1, i16::MAX as i64);
+    STATE_DIR = text("ksql.streams.state.dir").also(&["state.dir"]);
+    RESET = text("ksql.streams.auto.offset.reset").also(&[OFFSET_RESET]);
+
+    CONNECT_URL = text("ksql.connect.url");
+    CONNECT_LOGIN_SOURCE = text("ksql.connect.basic.auth.credentials.source").or("none");
+    CONNECT_LOGIN_FILE = text("ksql.connect.basic.auth.credentials.file");
+    _ = text("ksql.connect.ssl.*");
+
+    LOG_TOPIC = text("ksql.logging.processing.topic.name");
+    LOG_CREATES_TOPIC = flag("ksql.logging.processing.topic.auto.create").or("true");
+    LOG_PARTITIONS = Setting::new("ksql.logging.processing.topic.partitions", Kind::Int, "");
+    LOG_REPLICAS = number("ksql.logging.processing.topic.replication.factor", -1, i16::MAX as i64);
+    LOG_STREAM = text("ksql.logging.processing.stream.name").or("KSQL_PROCESSING_LOG");
+    LOG_CREATES_STREAM = flag("ksql.logging.processing.stream.auto.create");
+    // Release 0.1.1 took any value.
+    LOG_ROWS = text("ksql.logging.processing.rows.include");
+
+    VALIDATOR = text("ksql.access.validator.enable").one_of(&["auto", "on", "off"]);
+    SUPER_USERS = text("ksql.super.users");
+    ALLOWS_EVERYONE = text("ksql.allow.everyone.if.no.acl.found");
+    READ_ONLY_TOPICS = text("ksql.readonly.topics");
+    HIDDEN_TOPICS = text("ksql.hidden.topics");
+    FIXED_SETTINGS = text("ksql.properties.overrides.denylist");
+    ALLOWS_INSERTS = flag("ksql.insert.into.values.enabled").or("true");
+    INSERTS_IDLE_TIME = at_least("ksql.idle.connection.timeout.seconds", 0);
+    PUSH_QUERIES = at_least("ksql.max.push.queries", 0);
+    PERSISTENT_QUERIES = at_least("ksql.query.persistent.active.limit", 0);
+
+    _ = refused("ksql.queries.file", "the server has no headless mode; run the file with `headwater sql -f`");
+    _ = refused("ksql.security.extension.class", NO_PLUGINS);
+    _ = refused("ksql.authentication.plugin.class", NO_PLUGINS);
+    _ = refused("ksql.connect.request.headers.plugin", NO_PLUGINS);
+    _ = refused("ksql.resource.extension.class", NO_PLUGINS);
+    _ = refused("ksql.internal.ssl.client.authentication", "set ssl.client.authentication for all listeners");
+    _ = refused("ksql.query.pull.max.qps", NO_RATES);
+    _ = refused("ksql.query.pull.max.hourly.bandwidth.megabytes", NO_RATES);
+    _ = refused("ksql.query.pull.max.concurrent.requests", "set server.connection.limit");
+}
+
+/// The HTTP server reads it too.
+const HOST_NAME: Setting = text("host.name");
 
 /// Files for ksqlDB often name these settings of Kafka Streams without `ksql.streams.`, as they do those of a query.
 const ALSO_WITHOUT_PREFIX: [&str; 4] =
-    ["num.stream.threads", "num.standby.replicas", "replication.factor", "compression.type"];
+    ["num.stream.threads", STANDBYS, "replication.factor", "compression.type"];
 
 /// These settings of TLS concern only the listeners.
 const OF_LISTENERS: [&str; 4] =
@@ -71,6 +117,8 @@ pub struct SqlConfig {
     pub(crate) host_name: Option<String>,
     pub(crate) cluster: Connect,
     pub(crate) streams: StreamsConfig,
+    /// The value of [`STANDBYS`].
+    pub(crate) standbys: Option<String>,
     pub(crate) state_dir: Option<PathBuf>,
     pub(crate) default_state_dir: Option<PathBuf>,
     pub(crate) service_id: String,
@@ -83,7 +131,7 @@ pub struct SqlConfig {
     pub(crate) settings: Settings,
     /// The server's values for [`OF_STREAMS`]. A persistent query does not store them.
     pub(crate) query_defaults: Settings,
-    /// All given settings, without their secrets.
+    /// All settings as they were written, without their secrets.
     pub(crate) shown: BTreeMap<String, String>,
     pub(crate) functions: Arc<Functions>,
 }
@@ -113,81 +161,51 @@ pub(crate) struct Guards {
     pub persistent_queries_max: usize,
 }
 
-/// The settings that were not read yet, and the names that were asked for.
-pub(crate) struct Given {
-    rest: BTreeMap<String, String>,
-    known: Vec<&'static str>,
-}
-
-impl Given {
-    pub fn text(&mut self, name: &'static str) -> Option<String> {
-        self.known.push(name);
-        self.rest.remove(name).map(|it| it.trim().to_owned()).filter(|it| !it.is_empty())
-    }
-
-    fn parsed<T: FromStr<Err: Display>>(
-        &mut self,
-        name: &'static str,
-    ) -> Result<Option<T>, ConfigError> {
-        let parse = |value: String| {
-            let parsed = value.to_ascii_lowercase().parse();
-            parsed.map_err(|error| ConfigError(format!("{name}={value}: {error}")))
-        };
-        self.text(name).map(parse).transpose()
-    }
-
-    /// -1 stands for the cluster's default.
-    fn replicas(&mut self, name: &'static str) -> Result<Option<i16>, ConfigError> {
-        match self.parsed::<i16>(name)? {
-            Some(..=-2 | 0) => Err(ConfigError(format!("{name} must be 1 or more, or -1"))),
-            count => Ok(count),
-        }
-    }
-
-    /// Takes the settings that begin with `prefix`, and cuts `cut` off their names.
-    pub fn take(&mut self, prefix: &str, cut: &str) -> BTreeMap<String, String> {
-        let (taken, rest): (BTreeMap<_, _>, _) =
-            std::mem::take(&mut self.rest).into_iter().partition(|it| it.0.starts_with(prefix));
-        self.rest = rest;
-        taken.into_iter().map(|(name, value)| (name.replacen(cut, "", 1), value)).collect()
-    }
-}
-
 impl SqlConfig {
     /// Reads the settings, and the files that they name. It logs a warning for each setting without an effect.
     ///
     /// # Errors
     /// A value is wrong, or a protecting setting cannot be honoured.
     pub fn from_properties(properties: BTreeMap<String, String>) -> Result<Self, ConfigError> {
-        let shown = properties.iter().map(|(name, value)| (name.clone(), shown(name, value)));
-        let shown = shown.collect();
-        let mut given = Given { rest: properties, known: vec!["listeners"] };
-        crate::compatibility::adapt(&mut given.rest);
-        for (name, reason) in REFUSED {
-            if given.text(name).is_some_and(|value| !value.eq_ignore_ascii_case("none")) {
-                return Err(ConfigError(format!("{name} cannot be honoured: {reason}")));
-            }
-        }
-        let advertised = advertised(&mut given)?;
-        let needs_authorizer = authorization(&mut given)?;
-        let http = HttpSettings::from_properties(&given.rest, DEFAULT_PORT).map_err(plain)?;
-        let service_id = given.text("ksql.service.id").unwrap_or_else(|| "default_".to_owned());
+        log_warnings("sql", |warnings| Self::read(&properties, warnings)).map_err(ConfigError)
+    }
+
+    /// The same, but the caller gets the warnings.
+    #[doc(hidden)]
+    pub fn read(given: &Properties, warnings: &mut Vec<Finding>) -> Result<Self, String> {
+        let config = with_providers(given, |resolved| Self::parse(resolved, warnings))?;
+        let shown = given.iter().map(|(name, value)| (name.clone(), shown(name, value))).collect();
+        Ok(Self { shown, ..config })
+    }
+
+    fn parse(mut given: Properties, warnings: &mut Vec<Finding>) -> Result<Self, ConfigError> {
+        crate::compatibility::adapt(&mut given, warnings);
+        let own = take_table(TABLE, &mut given).map_err(ConfigError)?;
+        let advertised = advertised(&own, &mut given)?;
+        let needs_authorizer = authorization(&own, &mut given)?;
+        let client = client(&given);
+        let mut streams = take(&mut given, STREAMS);
+        let registry = take(&mut given, REGISTRY);
+        let of_streams = OF_STREAMS.into_iter().chain(ALSO_WITHOUT_PREFIX).map(text);
+        let mut known =
+            [TABLE, &OF_SQL.map(text), &[HOST_NAME, text("bootstrap.servers")]].concat();
+        known.extend(of_streams.clone());
+        warnings
+            .extend(unknown_settings(&known, given.keys().filter(|it| !client.contains_key(*it))));
+        let others = check(&known, &given).map_err(ConfigError)?;
+        let http = HttpSettings::from_properties(&given, DEFAULT_PORT).map_err(plain)?;
+        let service_id = own.text(SERVICE_ID).to_owned();
         let is_legal = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
         if service_id.len() > SERVICE_ID_BYTES_MAX || !service_id.chars().all(is_legal) {
             return Err(ConfigError(format!(
                 "ksql.service.id may have {SERVICE_ID_BYTES_MAX} letters, digits, dots, hyphens and underscores"
             )));
         }
-        let state_dir = given.text("ksql.streams.state.dir").or(given.text("state.dir"));
-        let reset = given.text("ksql.streams.auto.offset.reset").or(given.text(OFFSET_RESET));
-        let client = client(&mut given);
         let cluster = Connect::from_properties(&client).map_err(plain)?;
-        let mut streams = given.take(STREAMS, STREAMS);
-        for name in OF_STREAMS.into_iter().chain(ALSO_WITHOUT_PREFIX) {
-            if let Some(value) = given.text(name) {
-                streams.entry(name.to_owned()).or_insert(value);
-            }
+        for (name, value) in of_streams.filter_map(|it| Some((it.name, others.get(it)?))) {
+            streams.entry(name.to_owned()).or_insert_with(|| value.to_owned());
         }
+        let standbys = streams.get(STANDBYS).cloned();
         let query_defaults =
             streams.clone().into_iter().filter(|it| OF_STREAMS.contains(&it.0.as_str())).collect();
         if streams.get("watermarks.enable").is_none_or(|it| !it.eq_ignore_ascii_case("false")) {
@@ -196,45 +214,31 @@ impl SqlConfig {
         }
         let streams = StreamsConfig::from_properties(client.iter().chain(&streams));
         streams.client().map_err(|error| ConfigError(format!("{STREAMS}*: {error}")))?;
-        let registry = given.take("ksql.schema.registry.", "ksql.");
-        let has_registry = registry.get("schema.registry.url").is_some_and(|it| !it.is_empty());
-        let registry = has_registry.then(|| RegistryClient::from_properties(registry)).transpose();
         let mut config = Self {
             advertised,
-            host_name: given.text("host.name"),
+            host_name: others.value(HOST_NAME),
             cluster,
             streams,
-            state_dir: state_dir.map(PathBuf::from),
+            standbys,
+            state_dir: own.get(STATE_DIR).map(PathBuf::from),
             default_state_dir: None,
-            catalogue_replicas: given.replicas("ksql.internal.topic.replicas")?.unwrap_or(3),
-            registry: registry
-                .map_err(|it| ConfigError(format!("ksql.schema.registry.*: {it}")))?,
-            connect: ConnectApi::from_settings(&mut given)?,
-            log: LogConfig::read(&mut given, &service_id)?,
-            guards: Guards::read(&mut given, needs_authorizer)?,
+            catalogue_replicas: replicas(&own, REPLICAS)?.unwrap_or(3),
+            registry: registry_client(&registry, warnings)?,
+            connect: ConnectApi::from_settings(&own)?,
+            log: LogConfig::read(&own, &service_id)?,
+            guards: Guards::read(&own, needs_authorizer)?,
             settings: Settings::default(),
             query_defaults,
             functions: Arc::new(Functions::new()),
             service_id,
-            shown,
+            shown: Properties::new(),
             http,
         };
-        reset.inspect(|reset| config.settings.set(OFFSET_RESET, reset));
+        own.get(RESET).inspect(|reset| config.settings.set(OFFSET_RESET, reset));
         crate::session::check_reset(&config.settings).map_err(plain)?;
-        for (name, value) in given.rest {
-            let similar = nearest(&name, given.known.iter().copied().chain(OF_SQL));
-            // The planner and the functions read settings of their own.
-            if name.starts_with("ksql.") {
-                config.settings.set(&name, value.trim());
-            }
-            let is_known = HttpSettings::knows(&name) || client.contains_key(&name);
-            if !is_known && !OF_SQL.contains(&name.as_str()) {
-                tracing::warn!(
-                    name,
-                    similar,
-                    "the SQL server does not know this setting, and ignores it"
-                );
-            }
+        // The planner and the functions read settings of their own.
+        for (name, value) in given.iter().filter(|(name, _)| name.starts_with("ksql.")) {
+            config.settings.set(name, value.trim());
         }
         Ok(config)
     }
@@ -278,47 +282,40 @@ impl SqlConfig {
 }
 
 impl LogConfig {
-    fn read(given: &mut Given, service_id: &str) -> Result<Self, ConfigError> {
-        let topic = given.text("ksql.logging.processing.topic.name");
-        let stream = given.text("ksql.logging.processing.stream.name");
-        let creates_stream = given.parsed("ksql.logging.processing.stream.auto.create")?;
-        let creates_topic = given.parsed("ksql.logging.processing.topic.auto.create")?;
-        let rows = given.text("ksql.logging.processing.rows.include");
+    fn read(own: &Checked, service_id: &str) -> Result<Self, ConfigError> {
+        let creates_topic = own.flag(LOG_CREATES_TOPIC);
+        let creates_stream = own.value(LOG_CREATES_STREAM).unwrap_or(creates_topic);
         Ok(Self {
-            includes_rows: rows.is_some_and(|it| it.trim().eq_ignore_ascii_case("true")),
-            topic: topic.unwrap_or_else(|| format!("{service_id}ksql_processing_log")),
-            creates_topic: creates_topic.unwrap_or(true),
-            partitions: given.parsed("ksql.logging.processing.topic.partitions")?.unwrap_or(1),
-            replicas: given.replicas("ksql.logging.processing.topic.replication.factor")?,
-            stream: Some(stream.unwrap_or_else(|| "KSQL_PROCESSING_LOG".to_owned()))
-                .filter(|_| creates_stream.or(creates_topic).unwrap_or(true)),
+            includes_rows: own.text(LOG_ROWS).eq_ignore_ascii_case("true"),
+            topic: own
+                .value(LOG_TOPIC)
+                .unwrap_or_else(|| format!("{service_id}ksql_processing_log")),
+            creates_topic,
+            partitions: own.value(LOG_PARTITIONS).unwrap_or(1),
+            replicas: replicas(own, LOG_REPLICAS)?,
+            stream: own.value(LOG_STREAM).filter(|_| creates_stream),
         })
     }
 }
 
 impl Guards {
-    fn read(given: &mut Given, needs_authorizer: bool) -> Result<Self, ConfigError> {
-        let mut patterns = |name| {
-            Patterns::parse(&given.text(name).unwrap_or_default())
-                .map_err(|reason| ConfigError(format!("{name}: {reason}")))
+    fn read(own: &Checked, needs_authorizer: bool) -> Result<Self, ConfigError> {
+        let patterns = |setting: Setting| {
+            Patterns::parse(own.text(setting))
+                .map_err(|reason| ConfigError(format!("{setting}: {reason}")))
         };
-        let (read_only_topics, hidden_topics) =
-            (patterns("ksql.readonly.topics")?, patterns("ksql.hidden.topics")?);
-        let fixed = given.text("ksql.properties.overrides.denylist").unwrap_or_default();
+        let fixed = own.text(FIXED_SETTINGS).split(',');
         Ok(Self {
             needs_authorizer,
-            read_only_topics,
-            hidden_topics,
-            fixed_settings: fixed.split(',').map(|it| crate::session::short(it).into()).collect(),
-
-            allows_inserts: given.parsed("ksql.insert.into.values.enabled")?.unwrap_or(true),
-            inserts_idle_time_max: given
-                .parsed("ksql.idle.connection.timeout.seconds")?
+            read_only_topics: patterns(READ_ONLY_TOPICS)?,
+            hidden_topics: patterns(HIDDEN_TOPICS)?,
+            fixed_settings: fixed.map(|it| crate::session::short(it).into()).collect(),
+            allows_inserts: own.flag(ALLOWS_INSERTS),
+            inserts_idle_time_max: own
+                .value(INSERTS_IDLE_TIME)
                 .map_or(INSERTS_IDLE_TIME_MAX, Duration::from_secs),
-            push_queries_max: given.parsed("ksql.max.push.queries")?.unwrap_or(PUSH_QUERIES_MAX),
-            persistent_queries_max: given
-                .parsed("ksql.query.persistent.active.limit")?
-                .unwrap_or(PERSISTENT_QUERIES_MAX),
+            push_queries_max: own.value(PUSH_QUERIES).unwrap_or(PUSH_QUERIES_MAX),
+            persistent_queries_max: own.value(PERSISTENT_QUERIES).unwrap_or(PERSISTENT_QUERIES_MAX),
         })
     }
 
@@ -331,22 +328,46 @@ impl Guards {
     }
 }
 
+/// -1 stands for the cluster's default.
+fn replicas(own: &Checked, setting: Setting) -> Result<Option<i16>, ConfigError> {
+    match own.value::<i16>(setting) {
+        Some(0) => Err(ConfigError(format!("{setting} must be 1 or more, or -1"))),
+        count => Ok(count),
+    }
+}
+
+/// `given` has the settings below [`REGISTRY`].
+fn registry_client(
+    given: &Properties,
+    warnings: &mut Vec<Finding>,
+) -> Result<Option<RegistryClient>, ConfigError> {
+    if given.get("url").is_none_or(String::is_empty) {
+        let idle = given.keys().filter(|name| *name != "url");
+        let text = "it has no effect without ksql.schema.registry.url";
+        warnings.extend(idle.map(|name| Finding::new(format!("{REGISTRY}{name}"), text)));
+        return Ok(None);
+    }
+    let named = given.iter().map(|(name, value)| (format!("schema.registry.{name}"), value));
+    RegistryClient::from_properties(named)
+        .map(Some)
+        .map_err(|it| ConfigError(format!("{REGISTRY}*: {it}")))
+}
+
 /// Translates ksqlDB's settings into those of the HTTP server. Returns whether the cluster must have an authorizer.
-fn authorization(given: &mut Given) -> Result<bool, ConfigError> {
-    let enabled = match given.text(VALIDATOR).map(|it| it.to_ascii_lowercase()).as_deref() {
-        None | Some("auto") => None,
-        Some("on") => Some(true),
-        Some("off") => Some(false),
-        Some(_) => return Err(ConfigError(format!("{VALIDATOR} must be auto, on or off"))),
-    };
+fn authorization(own: &Checked, given: &mut Properties) -> Result<bool, ConfigError> {
+    let enabled = own.get(VALIDATOR).filter(|it| *it != "auto").map(|it| it == "on");
     let mut values =
         vec![(VALIDATOR, AUTHORIZATION_ENABLED.to_owned(), enabled.map(|it| it.to_string()))];
-    for name in ["ksql.super.users", "ksql.allow.everyone.if.no.acl.found"] {
-        values.push((name, name.replacen("ksql.", "authorization.", 1), given.text(name)));
+    for setting in [SUPER_USERS, ALLOWS_EVERYONE] {
+        values.push((
+            setting,
+            setting.name.replacen("ksql.", "authorization.", 1),
+            own.value(setting),
+        ));
     }
     for (name, common, value) in values {
         let Some(value) = value else { continue };
-        let other = given.rest.insert(common.clone(), value.clone());
+        let other = given.insert(common.clone(), value.clone());
         if other.is_some_and(|other| !other.trim().eq_ignore_ascii_case(&value)) {
             return Err(ConfigError(format!("{name} contradicts {common}: remove one of them")));
         }
@@ -355,16 +376,18 @@ fn authorization(given: &mut Given) -> Result<bool, ConfigError> {
 }
 
 /// The internal listener becomes one more listener, with the same login as the others.
-fn advertised(given: &mut Given) -> Result<Option<(String, String)>, ConfigError> {
-    let internal = given.text("ksql.internal.listener");
-    if let Some(internal) = &internal {
+fn advertised(
+    own: &Checked,
+    given: &mut Properties,
+) -> Result<Option<(String, String)>, ConfigError> {
+    if let Some(internal) = own.get(INTERNAL_LISTENER) {
         let usual = || format!("http://127.0.0.1:{DEFAULT_PORT}");
-        let listeners = given.rest.entry("listeners".to_owned()).or_insert_with(usual);
+        let listeners = given.entry("listeners".to_owned()).or_insert_with(usual);
         if !listeners.split(',').any(|it| it.trim() == internal) {
             *listeners = format!("{listeners},{internal}");
         }
     }
-    let Some(url) = given.text("ksql.advertised.listener") else { return Ok(None) };
+    let Some(url) = own.get(ADVERTISED) else { return Ok(None) };
     let parts = url
         .trim_end_matches('/')
         .split_once("://")
@@ -373,12 +396,12 @@ fn advertised(given: &mut Given) -> Result<Option<(String, String)>, ConfigError
     let Some(((scheme, _), address)) = parts.zip(host) else {
         return Err(ConfigError("ksql.advertised.listener must be http://HOST:PORT".to_owned()));
     };
-    given.rest.entry("host.name".to_owned()).or_insert_with(|| address.host.clone());
+    given.entry("host.name".to_owned()).or_insert_with(|| address.host.clone());
     Ok(Some((scheme.to_owned(), address.to_string())))
 }
 
 /// The settings of the connections to brokers. Those of TLS also serve the listeners, as in ksqlDB.
-fn client(given: &mut Given) -> BTreeMap<String, String> {
+fn client(given: &Properties) -> BTreeMap<String, String> {
     let is_of_client = |name: &str| {
         (Security::reads(name) || CLIENT_SETTINGS.iter().any(|(known, _)| *known == name))
             && !OF_LISTENERS.iter().any(|it| name.starts_with(it))
@@ -388,7 +411,7 @@ fn client(given: &mut Given) -> BTreeMap<String, String> {
             .map(|(name, value)| (name.to_owned(), value.to_owned()))
             .into();
     for prefix in ["", STREAMS] {
-        for (name, value) in &given.rest {
+        for (name, value) in given {
             let name = name.strip_prefix(prefix).filter(|name| is_of_client(name));
             client.extend(name.map(|name| (name.to_owned(), value.clone())));
         }
@@ -396,7 +419,7 @@ fn client(given: &mut Given) -> BTreeMap<String, String> {
     let uses_tls = client
         .get("security.protocol")
         .is_some_and(|protocol| protocol.trim().to_ascii_uppercase().ends_with("SSL"));
-    let has_https = given.rest.get("listeners").is_some_and(|it| it.contains("https:"));
+    let has_https = given.get("listeners").is_some_and(|it| it.contains("https:"));
     client.retain(|name, _| uses_tls || !has_https || !name.starts_with("ssl."));
     client
 }

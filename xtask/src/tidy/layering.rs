@@ -84,13 +84,22 @@ const EDGES: [(&str, &[&str]); 68] = [
     ("headwater-schemas", &["types"]),
     ("headwater-formats", &["schemas", "types"]),
     ("headwater-state-topic", &["client", "consumer", "producer", "types"]),
-    ("headwater-http", &["client", "security"]),
+    ("headwater-http", &["client", "security", "settings"]),
     // Only its feature `testing` uses the broker.
     (
         "headwater-registry",
-        &["broker", "client", "consumer", "http", "membership", "schemas", "state-topic", "types"],
+        &[
+            "broker",
+            "client",
+            "consumer",
+            "http",
+            "membership",
+            "schemas",
+            "settings",
+            "state-topic",
+        ],
     ),
-    ("headwater-registry-client", &["client", "formats", "schemas", "types"]),
+    ("headwater-registry-client", &["client", "formats", "schemas", "settings", "types"]),
     (
         "headwater-parts",
         &[
@@ -113,6 +122,7 @@ const EDGES: [(&str, &[&str]); 68] = [
             "search-sink",
             "security",
             "service",
+            "settings",
             "sql",
             "sql-test",
             "types",
@@ -182,6 +192,7 @@ const EDGES: [(&str, &[&str]); 68] = [
             "http",
             "producer",
             "registry-client",
+            "settings",
             "sql-expr",
             "sql-formats",
             "sql-plan",
@@ -195,7 +206,7 @@ const EDGES: [(&str, &[&str]); 68] = [
     ("headwater-sql-shell", &["client", "sql-syntax"]),
     (
         "headwater-rest",
-        &["client", "consumer", "http", "operations", "producer", "registry-client"],
+        &["client", "consumer", "http", "operations", "producer", "registry-client", "settings"],
     ),
     (
         "headwater-console",
@@ -209,6 +220,7 @@ const EDGES: [(&str, &[&str]); 68] = [
             "protocol",
             "registry-client",
             "security",
+            "settings",
             "sql-expr",
             "sql-syntax",
             "types",

@@ -91,7 +91,10 @@ async fn services_share_the_nodes_password_and_are_no_way_around_the_brokers_log
     let login = r#"{"user": "alice", "password": "a"}"#;
     assert_eq!(call(&format!("{console}/api/session.login"), None, "", login).await.0, 200);
     let (code, said) = all.stop();
-    assert!(code == 0 && !said.contains("hunter2") && !said.contains("not know"), "{said}");
+    assert!(
+        code == 0 && !said.contains("hunter2") && !said.contains("unknown and ignored"),
+        "{said}"
+    );
 }
 
 #[tokio::test]

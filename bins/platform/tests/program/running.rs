@@ -108,7 +108,7 @@ fn a_registry_alone_takes_the_variables_of_confluents_image() {
     assert_eq!(ask(&address, REGISTER, "", SCHEMA).0, 401);
     assert_eq!(ask(&address, REGISTER, "authorization: Basic YTpi\r\n", SCHEMA).0, 200);
     let (code, said) = registry.stop();
-    assert!(code == 0 && !said.contains("does not know"), "{said}");
+    assert!(code == 0 && !said.contains("unknown and ignored"), "{said}");
     assert!(!broker.stop().1.contains("registry  listens"));
 }
 

@@ -44,9 +44,12 @@ fn a_mistake_is_named_and_gives_exit_code_2() {
         ("registry --listen 0.0.0.0:8081", "authentication.method=OPEN"),
         ("registry --set ssl.key.password=${file:/a:b}", "config provider"),
         ("registry --log loud", "loud"),
-        ("--registry-set resource.extension.class=a.B", "registry: Headwater cannot honour"),
+        (
+            "--registry-set resource.extension.class=a.B",
+            "registry: resource.extension.class: it cannot be honoured",
+        ),
         ("sql --listen 0.0.0.0:8088", "authentication.method=OPEN"),
-        ("--sql-set ksql.queries.file=a.sql", "sql: ksql.queries.file cannot be honoured"),
+        ("--sql-set ksql.queries.file=a.sql", "sql: ksql.queries.file: it cannot be honoured"),
         ("--set num.partitions=many", "broker: "),
         ("--set a=b registry", "registry"),
         ("--without zookeeper", "broker, registry"),
@@ -56,6 +59,54 @@ fn a_mistake_is_named_and_gives_exit_code_2() {
         let (code, said) = finish(program(&folder, line).arg("--check"));
         assert!(code == 2 && said.contains(expected), "{line}: {code} {said}");
     }
+}
+
+#[test]
+fn each_service_takes_secrets_from_providers_hides_them_and_warns_of_a_misspelled_name() {
+    let folder = TempDir::new().unwrap();
+    std::fs::write(folder.path().join("secrets"), "listeners=http://localhost:7\npassword=hunter2")
+        .unwrap();
+    std::fs::write(folder.path().join("password"), "hunter2\n").unwrap();
+    let providers = "config.providers=file,env,directory
+        config.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider
+        config.providers.env.class=org.apache.kafka.common.config.provider.EnvVarConfigProvider
+        config.providers.directory.class=org.apache.kafka.common.config.provider.DirectoryConfigProvider";
+    for part in &PARTS[1..] {
+        let check = |lines: &str| {
+            std::fs::write(folder.path().join("f"), format!("{providers}\n{lines}")).unwrap();
+            let (code, said) =
+                finish(program(&folder, &format!("{part} f --check")).env("PASSWORD", "hunter2"));
+            assert!(!said.contains("hunter2"), "{part}: {said}");
+            (code, said)
+        };
+        let (code, said) = check("listeners=${file:secrets:listeners}\nlistenres=a");
+        assert!(code == 0 && said.contains("listeners http://localhost:7"), "{part}: {said}");
+        let warning = "listenres: it is unknown and ignored; did you mean listeners?";
+        assert!(said.contains(warning) && said.matches("unknown").count() == 1, "{part}: {said}");
+        // The error about a wrong number quotes its value.
+        let wrong = "idle.timeout.ms: '[hidden]' is not a whole number";
+        for (value, expected) in [
+            ("${file:secrets:password}", wrong),
+            ("${env:PASSWORD}", wrong),
+            ("${directory:.:password}", wrong),
+            ("${file:secrets:other}", "the file secrets has no key other"),
+            ("${vault:a:b}", "config provider"),
+            (
+                "${file:secrets:password}\nconfig.providers.file.param.allowed.paths=/none",
+                "outside",
+            ),
+            (
+                "${file:secrets:password}\nconfig.providers.file.param.allowed.path=/none",
+                "takes only",
+            ),
+        ] {
+            let (code, said) = check(&format!("idle.timeout.ms={value}"));
+            assert!(code == 2 && said.contains(expected), "{part} {value}: {said}");
+        }
+    }
+    // Release 0.1.1 ignored these lines.
+    let unused = "rest --check --set config.providers=k --set config.providers.k.class=a.Vault";
+    assert_eq!(finish(&mut program(&folder, unused)), (0, "rest settings good".to_owned()));
 }
 
 #[test]

@@ -26,8 +26,24 @@ fn without_a_login_it_serves_loopback_only() {
 
 #[test]
 fn a_misspelt_protection_refuses_the_start() {
-    assert_eq!(refusal("readonly=true"), "the console has no setting readonly");
-    assert_eq!(refusal("read.only=yes"), "read.only must be true or false");
+    let readonly = "the console has no setting readonly; did you mean read.only?";
+    assert_eq!(refusal("readonly=true"), readonly);
+    for name in [
+        "read.onli",
+        "atuhentication.method",
+        "service.topic",
+        "ssl.clientauth",
+        "sql.basic.auth.userinfo",
+        "dos.filter.enable",
+    ] {
+        assert!(
+            refusal(&format!("{name}=a")).contains(&format!("has no setting {name}")),
+            "{name}"
+        );
+    }
+    assert!(read("colour=blue").is_ok());
+    assert_eq!(refusal("read.only=yes"), "read.only: 'yes' is not one of true, false");
+    assert!(refusal("read.only=").contains("read.only is empty"));
     assert!(
         refusal(&format!("{SASL} client.sasl.mechanism=OAUTHBEARER")).contains("must name PLAIN")
     );

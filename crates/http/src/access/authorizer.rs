@@ -3,7 +3,7 @@
 //! One read runs at a time, and only while somebody asks. If the ACLs cannot be read, callers are denied.
 
 use super::{Denial, Permissions};
-use crate::settings::{Given, HttpSettings, SettingsError};
+use crate::settings::{HttpSettings, SettingsError};
 use headwater_client::admin::{ConfigResource, DescribeAcls, DescribeCluster, DescribeConfigs};
 use headwater_client::{
     AdminClient, AdminError, BrokerId, CallError, Destination, ErrorCode, MetadataRequestFor,
@@ -11,6 +11,7 @@ use headwater_client::{
 };
 use headwater_security::Principal;
 use headwater_security::acl::{Acl, AclFilter, Acls, Fields, Permission, Policy, WILDCARD};
+use headwater_settings::internal::{flag, text};
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -24,8 +25,13 @@ pub const ENABLED: &str = "authorization.enabled";
 const PREFIX: &str = "authorization.";
 /// The broker's settings that grant permissions without an ACL.
 const POLICY: [&str; 2] = ["super.users", "allow.everyone.if.no.acl.found"];
-pub(crate) const SETTINGS: [&str; 3] =
-    [ENABLED, "authorization.super.users", "authorization.allow.everyone.if.no.acl.found"];
+
+headwater_settings::table! {
+    SETTINGS:
+    IS_ENABLED = flag(ENABLED).or("true");
+    SUPER_USERS = text("authorization.super.users");
+    ALLOWS_EVERYONE = text("authorization.allow.everyone.if.no.acl.found");
+}
 
 /// From this age on, a request starts a read.
 const REFRESH_AGE: Duration = Duration::from_secs(1);
@@ -52,16 +58,14 @@ pub(crate) struct AuthorizationSettings {
 }
 
 impl AuthorizationSettings {
-    pub fn parse(given: Given<'_>) -> Result<AuthorizationSettings, SettingsError> {
-        let is_disabled = match given.get(ENABLED).map(str::to_ascii_lowercase).as_deref() {
-            None | Some("true") => false,
-            Some("false") => true,
-            Some(_) => return Err(SettingsError(format!("{ENABLED} must be true or false"))),
-        };
-        let set = |name: &str| Some((name.into(), given.get(&[PREFIX, name].concat())?.into()));
-        let own: Settings = POLICY.into_iter().filter_map(set).collect();
+    pub fn parse(
+        given: &headwater_settings::Settings,
+    ) -> Result<AuthorizationSettings, SettingsError> {
+        let own = POLICY.into_iter().zip([SUPER_USERS, ALLOWS_EVERYONE]);
+        let own: Settings =
+            own.filter_map(|(name, it)| Some((name.into(), given.get(it)?.into()))).collect();
         policy(&Settings::new(), &own).map_err(|text| SettingsError([PREFIX, &text].concat()))?;
-        Ok(AuthorizationSettings { is_disabled, policy: own })
+        Ok(AuthorizationSettings { is_disabled: !given.flag(IS_ENABLED), policy: own })
     }
 }
 

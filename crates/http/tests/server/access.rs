@@ -295,7 +295,7 @@ fn settings_that_cannot_be_honoured_are_refused() {
         (format!("{kafka}\nauthentication.kafka.security.protocol=SSL"), "SASL_SSL"),
         (format!("{kafka}\nauthentication.kafka.sasl.enabled.mechanisms=GSSAPI"), "GSSAPI"),
         (format!("{kafka}\nauthentication.kafka.sasl.password=x"), "sasl.password: unknown"),
-        ("authorization.enabled=no".into(), "true or false"),
+        ("authorization.enabled=no".into(), "one of true, false"),
         ("authorization.super.users=admin".into(), "authorization.super.users"),
     ] {
         let error = settings(&lines).unwrap_err().to_string();

@@ -7,7 +7,10 @@ use headwater_http::{HttpSettings, Server};
 fn the_default_is_loopback_and_another_address_needs_a_decision() {
     let first = |lines: &str| settings(lines).unwrap().listeners()[0].to_string();
     assert_eq!(first("port=8082\nlisteners= "), "http://127.0.0.1:8082");
-    assert_eq!(first("port=1\nlisteners=http://[::1]:2 , http://localhost:3"), "http://[::1]:2");
+    assert_eq!(
+        first("port=unused\nlisteners=http://[::1]:2 , http://localhost:3"),
+        "http://[::1]:2"
+    );
     let folder = tempfile::tempdir().unwrap();
     let users = format!("authentication.users.file={}", file(&folder, "u", "a: secret"));
     for host in ["0.0.0.0", "", "[::]", "registry.example"] {
@@ -32,11 +35,11 @@ fn a_refusal_names_its_setting() {
     for (lines, expected) in [
         ("listeners=localhost:8081", "write http://HOST:PORT"),
         ("listeners=http://a:secret@localhost:1", "write http://HOST:PORT"),
-        ("port=65536", "port=65536"),
-        ("idle.timeout.ms=0", "idle.timeout.ms=0"),
+        ("port=65536", "port: '65536'"),
+        ("idle.timeout.ms=0", "idle.timeout.ms: '0'"),
         ("max.request.header.size=8191", "from 8192"),
         ("max.buffered.body.size=1000", "max.buffered.body.size"),
-        ("authentication.method=BEARER", "only KAFKA, BASIC"),
+        ("authentication.method=BEARER", "one of KAFKA, BASIC"),
         ("authentication.method=BASIC", "authentication.users.file"),
         ("authentication.users.file=/no/such/file", "/no/such/file"),
         (&format!("{users}\nauthentication.method=NONE"), "remove one"),
@@ -48,6 +51,7 @@ fn a_refusal_names_its_setting() {
         ("rest.servlet.initializor.classes=a.B", "rest.servlet.initializor.classes"),
         ("csrf.prevention.enable=true", "csrf.prevention.enable"),
         ("listener.name.a.ssl.key.password=secret", "listener.name.a.ssl.key.password"),
+        ("listener.name.a.authentication.roles=", "listener.name.a.authentication.roles"),
         ("ssl.client.auth=true", "no listener uses TLS"),
         ("ssl.client.authentication=yes", "REQUIRED"),
         ("listeners=https://localhost:0", "ssl.keystore.location"),

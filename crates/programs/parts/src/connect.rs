@@ -10,6 +10,7 @@ use clap::{Arg, ArgMatches, Command, value_parser};
 use headwater_client::AdminClient;
 use headwater_connect::{Definition, RunningWorker, Worker, WorkerConfig};
 use headwater_service::logging;
+use headwater_settings::Finding;
 use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ static NAMES: Names = Names {
     https: "listeners.https.",
     port: ("rest.port", 8083),
     host_name: "rest.advertised.host.name",
-    has_providers: true,
+    checks_references: true,
     replicas: &[
         "config.storage.replication.factor",
         "offset.storage.replication.factor",
@@ -140,7 +141,7 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
         client_warnings: Vec::new(),
         log_level,
     };
-    let config = part.config(gathered.properties.for_check())?;
+    let config = service::check(&part, &gathered.properties)?;
     let is_standalone = config.is_standalone();
     let worker = worker(config);
     part.client_warnings = worker.check_clients()?.into_iter().map(|it| ("warning", it)).collect();
@@ -178,13 +179,17 @@ impl Service for ConnectService {
     type Config = WorkerConfig;
     type Server = RunningWorker;
 
-    fn config(&self, settings: Settings) -> Result<WorkerConfig, String> {
+    fn config(
+        &self,
+        settings: Settings,
+        warnings: &mut Vec<Finding>,
+    ) -> Result<WorkerConfig, String> {
         if settings.contains_key("connector.class") {
             return Err(
                 "connector.class is a connector's setting: name the worker's file first".into()
             );
         }
-        WorkerConfig::from_properties(settings).map_err(|error| error.to_string())
+        WorkerConfig::read(&settings, warnings)
     }
 
     fn checked(&self) -> Result<Facts, String> {

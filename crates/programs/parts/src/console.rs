@@ -9,6 +9,7 @@ use clap::{Arg, ArgAction};
 use headwater_console::{Console, ConsoleConfig};
 use headwater_http::HttpSettings;
 use headwater_operations::internal::ServiceTopics;
+use headwater_settings::Finding;
 
 static NAMES: Names = Names {
     is_for_browsers: true,
@@ -25,9 +26,10 @@ const NAME: &str = "console";
 const READ_ONLY: &str = "read-only";
 
 /// The beginnings of the console's settings, besides those of its HTTP server.
-const OWN: [&str; 8] = [
+const OWN: [&str; 9] = [
     "bootstrap.servers",
     "client.",
+    "config.providers",
     "connect.",
     "host.name",
     "read.",
@@ -59,11 +61,15 @@ impl Service for ConsoleService {
     type Config = ConsoleConfig;
     type Server = Console;
 
-    fn config(&self, mut settings: Settings) -> Result<ConsoleConfig, String> {
+    fn config(
+        &self,
+        mut settings: Settings,
+        warnings: &mut Vec<Finding>,
+    ) -> Result<ConsoleConfig, String> {
         if self.is_read_only {
             settings.insert("read.only".to_owned(), "true".to_owned());
         }
-        let config = ConsoleConfig::from_properties(settings).map_err(|error| error.to_string())?;
+        let config = ConsoleConfig::read(&settings, warnings)?;
         Ok(config.with_service_topics(self.topics.clone()))
     }
 

@@ -2,6 +2,7 @@
 //!
 //! Nothing here has `Debug`, because the settings hold passwords.
 
+pub(crate) use headwater_settings::internal::below;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
@@ -139,14 +140,6 @@ impl Listener {
     pub fn get(&self, name: &str) -> &str {
         self.settings.get(name).map_or("", String::as_str)
     }
-}
-
-/// The settings with this prefix, without it.
-pub(crate) fn below(settings: &Settings, prefix: &str) -> Settings {
-    let short = |(name, value): (&String, &String)| {
-        Some((name.strip_prefix(prefix)?.to_owned(), value.clone()))
-    };
-    settings.iter().filter_map(short).collect()
 }
 
 /// The settings with these names.

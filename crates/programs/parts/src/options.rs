@@ -9,6 +9,7 @@ use crate::properties::{LISTENERS, Properties};
 use crate::variables;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use headwater_http::internal::Ports;
+use headwater_settings::internal::Providers;
 use std::path::PathBuf;
 
 pub(crate) const BOOTSTRAP_SERVER: &str = "bootstrap-server";
@@ -48,8 +49,8 @@ pub(crate) struct Names {
     /// The setting for the host that its peers use.
     pub host_name: &'static str,
     pub is_for_browsers: bool,
-    /// Whether it resolves references to config providers.
-    pub has_providers: bool,
+    /// It rejects a reference to an unlisted config provider itself.
+    pub checks_references: bool,
     /// False for a name at which it would refuse to start.
     pub tolerates: fn(&str) -> bool,
     /// The settings for the replicas of its topics.
@@ -77,7 +78,7 @@ impl Names {
             port: ("port", port),
             host_name: "host.name",
             is_for_browsers: false,
-            has_providers: false,
+            checks_references: false,
             tolerates: |_| true,
             replicas: &[],
             links: &[],
@@ -204,24 +205,24 @@ impl Names {
         if let Some(temporary) = &context.demo {
             crate::demo::confine(self.part, &mut given, temporary)?;
         }
-        if !self.has_providers {
-            refuse_providers(&given)?;
+        if !self.checks_references {
+            reject_unlisted_providers(&given)?;
         }
         Ok(given)
     }
 }
 
 /// A reference that stayed in place would become a password that anybody can guess.
-fn refuse_providers(given: &Settings) -> Result<(), String> {
+fn reject_unlisted_providers(given: &Settings) -> Result<(), String> {
     let is_reference = |text: &str| {
         let inner = text.split_once('}').and_then(|(inner, _)| inner.split_once(':'));
-        inner.is_some_and(|(name, _)| name.len() > 2 && name.chars().all(char::is_alphanumeric))
+        let unlisted = inner.filter(|(name, _)| Providers::names(given).all(|it| it != *name));
+        unlisted.is_some_and(|(name, _)| name.len() > 2 && name.chars().all(char::is_alphanumeric))
     };
     match given.iter().find(|(_, value)| value.split("${").skip(1).any(is_reference)) {
         None => Ok(()),
         Some((name, _)) => Err(format!(
-            "{name} refers to a config provider, and this part has none: give the value itself, in \
-             the file or in an environment variable"
+            "{name} refers to a config provider that this service's config.providers does not list"
         )),
     }
 }

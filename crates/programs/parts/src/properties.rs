@@ -5,6 +5,7 @@ use crate::node::{Address, Identity, PROTOCOL, Settings, below, only};
 use crate::options::Names;
 use crate::part::Facts;
 use crate::renewal::Stores;
+use headwater_http::internal::with_providers;
 
 pub(crate) const LISTENERS: &str = "listeners";
 pub(crate) const METHOD: &str = "authentication.method";
@@ -17,7 +18,10 @@ const OWN_LOGIN: [&str; 3] =
 /// The settings of a service. It has no `Debug`, because they hold passwords.
 pub(crate) struct Properties {
     pub names: &'static Names,
+    /// With the values of the service's config providers.
     pub given: Settings,
+    /// The settings that refer to those providers, as they were written.
+    references: Settings,
     /// The settings that name a listener of the embedded broker.
     pub addresses: Vec<(String, Address)>,
     /// The settings that name an embedded service.
@@ -37,9 +41,22 @@ pub(crate) struct Url {
 }
 
 impl Properties {
-    pub fn new(names: &'static Names, given: Settings) -> Properties {
+    /// The service resolves its references itself at each start, and reports their errors.
+    pub fn new(names: &'static Names, mut references: Settings) -> Properties {
+        let given =
+            with_providers(&references, Ok::<_, String>).unwrap_or_else(|_| references.clone());
+        references.retain(|name, written| given.get(name) != Some(&*written));
         let (addresses, links, warnings) = Default::default();
-        Properties { names, given, addresses, links, identity: None, stores: None, warnings }
+        Properties {
+            names,
+            given,
+            references,
+            addresses,
+            links,
+            identity: None,
+            stores: None,
+            warnings,
+        }
     }
 
     /// The settings for the next start. It waits until the services that they name have their ports, which they take
@@ -58,7 +75,8 @@ impl Properties {
             (name.clone(), address.get().map_or("127.0.0.1:9092", String::as_str).to_owned())
         });
         let links = self.links.iter().map(|(name, target)| (name.clone(), target.placeholder()));
-        self.given.clone().into_iter().chain(brokers).chain(links).collect()
+        let written = self.given.clone().into_iter().chain(self.references.clone());
+        written.chain(brokers).chain(links).collect()
     }
 
     /// The addresses that the settings name, for `--check`.

@@ -6,6 +6,7 @@ use crate::part::{Facts, Fault, Kind};
 use crate::service::{self, Service, failure_before, listens_on};
 use headwater_client::AdminClient;
 use headwater_registry::{Registry, RegistryConfig};
+use headwater_settings::Finding;
 
 static NAMES: Names = Names {
     bootstrap: "kafkastore.bootstrap.servers",
@@ -31,8 +32,12 @@ impl Service for RegistryService {
     type Config = RegistryConfig;
     type Server = Registry;
 
-    fn config(&self, settings: Settings) -> Result<RegistryConfig, String> {
-        RegistryConfig::from_properties(settings).map_err(|error| error.to_string())
+    fn config(
+        &self,
+        settings: Settings,
+        warnings: &mut Vec<Finding>,
+    ) -> Result<RegistryConfig, String> {
+        RegistryConfig::read(&settings, warnings)
     }
 
     fn admin(config: &RegistryConfig) -> Option<AdminClient> {

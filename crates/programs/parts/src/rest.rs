@@ -6,6 +6,7 @@ use crate::options::Names;
 use crate::part::{Facts, Fault, Kind};
 use crate::service::{self, Service, listens_on};
 use headwater_rest::{RestConfig, RestProxy};
+use headwater_settings::Finding;
 
 static NAMES: Names = Names {
     has_plain_client: true,
@@ -30,8 +31,12 @@ impl Service for RestService {
     type Config = RestConfig;
     type Server = RestProxy;
 
-    fn config(&self, settings: Settings) -> Result<RestConfig, String> {
-        RestConfig::from_properties(settings).map_err(|error| error.to_string())
+    fn config(
+        &self,
+        settings: Settings,
+        warnings: &mut Vec<Finding>,
+    ) -> Result<RestConfig, String> {
+        RestConfig::read(&settings, warnings)
     }
 
     async fn start(&self, config: RestConfig) -> Result<(RestProxy, Facts), Fault> {

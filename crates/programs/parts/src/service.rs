@@ -7,11 +7,11 @@ use crate::part::{Context, Facts, Fault, Part, Run, Running, Stop};
 use crate::properties::Properties;
 use crate::status::Statuses;
 use headwater_client::AdminClient;
-use headwater_http::internal::Ports;
+use headwater_http::internal::{Ports, log_warnings};
+use headwater_settings::Finding;
 use std::future::pending;
 use std::sync::{Arc, Once};
 use tokio::sync::oneshot;
-use tracing::subscriber::{NoSubscriber, with_default};
 
 /// A Kafka client with an HTTP server.
 pub(crate) trait Service: Send + Sync + 'static {
@@ -19,7 +19,11 @@ pub(crate) trait Service: Send + Sync + 'static {
     type Server: Send;
 
     /// Checks the settings, and reads the files that they name.
-    fn config(&self, settings: Settings) -> Result<Self::Config, String>;
+    fn config(
+        &self,
+        settings: Settings,
+        warnings: &mut Vec<Finding>,
+    ) -> Result<Self::Config, String>;
 
     /// Further lines for `--check`, or the reason why a start would fail.
     fn checked(&self) -> Result<Facts, String> {
@@ -62,11 +66,16 @@ pub(crate) fn prepare(
     gathered: Gathered,
     context: &Context,
 ) -> Result<Arc<dyn Part>, String> {
-    service.config(gathered.properties.for_check())?;
+    check(&service, &gathered.properties)?;
     Ok(checked(service, gathered, context))
 }
 
-/// The same for settings that the caller has checked.
+/// Reads the settings with placeholders for the addresses that are not known yet, and logs the warnings.
+pub(crate) fn check<S: Service>(service: &S, properties: &Properties) -> Result<S::Config, String> {
+    log_warnings(properties.names.part, |warnings| service.config(properties.for_check(), warnings))
+}
+
+/// The part, with settings that the caller has checked.
 pub(crate) fn checked(
     service: impl Service,
     Gathered { properties, ports }: Gathered,
@@ -114,9 +123,8 @@ impl<S: Service> ServicePart<S> {
     /// Also gives a client if the service must grow its topics itself.
     async fn start(&self) -> Result<(S::Server, Facts, Option<AdminClient>), Fault> {
         let settings = self.properties.current().await;
-        // `prepare` has logged the warnings about these settings.
-        let config = with_default(NoSubscriber::new(), || self.service.config(settings));
-        let config = config.map_err(Fault::permanent)?;
+        // Each start has the real addresses, and reads renewed stores and secrets. `check` has logged the warnings.
+        let config = self.service.config(settings, &mut Vec::new()).map_err(Fault::permanent)?;
         let admin = S::admin(&config).filter(|_| !self.properties.uses_node());
         let started = self.ports.lend(self.service.start(config)).await;
         started.map(|(server, facts)| (server, facts, admin)).map_err(|mut fault| {

@@ -7,6 +7,7 @@ use crate::part::{Context, Facts, Fault, Kind, Mode, Part};
 use crate::service::{self, Service, failure_before, listens_on};
 use clap::{Arg, ArgMatches, Command, value_parser};
 use headwater_client::AdminClient;
+use headwater_settings::Finding;
 use headwater_sql::{SqlConfig, SqlServer, internal};
 use headwater_sql_test::SeparateFiles;
 use std::path::PathBuf;
@@ -93,7 +94,7 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
     let log_dirs = context.node.as_ref().map(|it| it.log_dirs.clone()).unwrap_or_default();
     let (mut part, gathered) =
         (SqlService { log_dirs, state: Ok(()) }, NAMES.gather(matches, context)?);
-    part.state = internal::check_state_dir(&part.config(gathered.properties.for_check())?);
+    part.state = internal::check_state_dir(&service::check(&part, &gathered.properties)?);
     Ok(service::checked(part, gathered, context))
 }
 
@@ -109,8 +110,8 @@ impl Service for SqlService {
     type Config = SqlConfig;
     type Server = SqlServer;
 
-    fn config(&self, settings: Settings) -> Result<SqlConfig, String> {
-        let config = SqlConfig::from_properties(settings).map_err(|error| error.to_string())?;
+    fn config(&self, settings: Settings, warnings: &mut Vec<Finding>) -> Result<SqlConfig, String> {
+        let config = SqlConfig::read(&settings, warnings)?;
         Ok(config.default_state_dir(self.state_dir()))
     }
 

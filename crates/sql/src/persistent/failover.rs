@@ -2,7 +2,7 @@
 //!
 //! The brokers would notice a crash only after the session timeout, and by default a streams group allows none below 45 s.
 
-use crate::config::STREAMS;
+use crate::config::STANDBYS;
 use crate::shared::Shared;
 use futures_util::future::join_all;
 use headwater_client::admin::{
@@ -20,8 +20,6 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// By then the sessions have timed out.
 const EVICTION_TIME_MAX: Duration = Duration::from_secs(45);
-
-const STANDBYS: &str = "num.standby.replicas";
 
 pub(super) async fn watch_peers(shared: &Shared) {
     let (queries, mut evictions) = (&shared.queries, Vec::new());
@@ -67,10 +65,7 @@ async fn evict(handle: StreamsHandle, dead: Vec<String>) {
 
 /// A streams group ignores the setting of its members, so the server copies it to the group of each query.
 pub(super) async fn request_standbys(shared: &Shared) {
-    let given = &shared.config.shown;
-    let Some(count) = given.get(&format!("{STREAMS}{STANDBYS}")).or(given.get(STANDBYS)) else {
-        return;
-    };
+    let Some(count) = &shared.config.standbys else { return };
     let (mut content, mut before) = (shared.catalogue.content.clone(), BTreeSet::<String>::new());
     loop {
         let mut now: BTreeSet<_> =

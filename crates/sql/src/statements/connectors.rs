@@ -5,28 +5,28 @@
 
 use super::Script;
 use super::cluster::Entity;
-use crate::config::{ConfigError, Given, plain};
+use crate::config::{
+    CONNECT_LOGIN_FILE as LOGIN_FILE, CONNECT_LOGIN_SOURCE, CONNECT_URL as URL, ConfigError, plain,
+};
 use crate::limits::{ANSWER_BYTES_MAX, SERVICE_TIME_MAX};
 use crate::refusal::{Outcome, Refusal};
 use headwater_client::http::{Authorization, Call, ServiceClient};
 use headwater_client::read_properties;
 use headwater_http::internal::{ON_BEHALF_OF, Operation, Resource, WHOAMI, on_behalf_of};
+use headwater_settings::Settings;
+use headwater_settings::internal::below;
 use headwater_sql_syntax::{ConnectorKind, Describe, Listing, Name, Property, Statement};
 use serde_json::{Map, Value as Json, json};
-
-const URL: &str = "ksql.connect.url";
-const LOGIN_FILE: &str = "ksql.connect.basic.auth.credentials.file";
 
 /// The way to Connect. Without a login of its own, the server passes on that of its caller.
 #[derive(Clone)]
 pub(crate) struct ConnectApi(ServiceClient);
 
 impl ConnectApi {
-    pub fn from_settings(given: &mut Given) -> Result<Option<Self>, ConfigError> {
-        let mut ssl = given.take("ksql.connect.ssl.", "ksql.connect.");
-        let source = given.text("ksql.connect.basic.auth.credentials.source");
-        let file = given.text(LOGIN_FILE);
-        let Some(url) = given.text(URL) else { return Ok(None) };
+    pub fn from_settings(own: &Settings) -> Result<Option<Self>, ConfigError> {
+        let Some(url) = own.get(URL) else { return Ok(None) };
+        let mut ssl = below(own.given(), "ksql.connect.");
+        ssl.retain(|name, _| name.starts_with("ssl."));
         // The worker that confirms the caller must be the one that gets the request.
         if url.contains(['@', ',']) {
             return Err(ConfigError(format!("{URL} must be one URL without a login")));
@@ -34,16 +34,16 @@ impl ConnectApi {
         if !ssl.is_empty() {
             ssl.insert("security.protocol".to_owned(), "SSL".to_owned());
         }
-        let client = ServiceClient::from_settings(&url, ssl)
+        let client = ServiceClient::from_settings(url, ssl)
             .map_err(|error| ConfigError(format!("{URL}: {error}")))?;
         let login = || {
             let wrong = || ConfigError(format!("{LOGIN_FILE} must have a username and a password"));
-            let entries = read_properties(file.ok_or_else(wrong)?).map_err(plain)?;
+            let entries = read_properties(own.get(LOGIN_FILE).ok_or_else(wrong)?).map_err(plain)?;
             let get =
                 |name| entries.iter().find(|it| it.0 == name).map(|it| &it.1).ok_or_else(wrong);
             Ok(Authorization::basic(format!("{}:{}", get("username")?, get("password")?)))
         };
-        let has_login = source.is_some_and(|it| !it.eq_ignore_ascii_case("none"));
+        let has_login = !own.text(CONNECT_LOGIN_SOURCE).eq_ignore_ascii_case("none");
         let login: Result<_, ConfigError> = has_login.then(login).transpose();
         Ok(Some(Self(client.with_login(login?))))
     }
