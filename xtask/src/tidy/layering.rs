@@ -73,7 +73,7 @@ const EDGES: [(&str, &[&str]); 68] = [
     // Only its tests use the others.
     ("headwater-released", &[]),
     ("headwater-client-tests", &["broker", "client", "consumer", "producer", "protocol"]),
-    ("headwater-launch", &["broker", "metadata", "types"]),
+    ("headwater-launch", &["broker", "metadata"]),
     ("headwater-server", &["broker", "launch", "service"]),
     ("headwater-service", &[]),
     ("headwater-operations", &["client", "consumer", "metadata", "protocol", "security", "types"]),

@@ -172,6 +172,8 @@ pub struct ServerConfigBuilder {
     assignments: Vec<Setting>,
     /// Settings of Apache Kafka's images that nobody asked to read.
     unread: Vec<Setting>,
+    /// The names of settings that belong to other parts of the program.
+    unchecked: Vec<String>,
     outside: Outside,
     strict: bool,
 }
@@ -279,6 +281,25 @@ impl ServerConfigBuilder {
         self
     }
 
+    /// The names of all settings so far.
+    #[doc(hidden)]
+    pub fn names(&self) -> Vec<&str> {
+        let sources = [
+            &self.program,
+            &self.file,
+            &self.kafka_environment,
+            &self.environment,
+            &self.assignments,
+        ];
+        sources.into_iter().flatten().map(|setting| setting.name.as_str()).collect()
+    }
+
+    /// Names the settings of the program's other parts. They get the values of providers, but no check and no warning.
+    #[doc(hidden)]
+    pub fn unchecked(self, unchecked: Vec<String>) -> ServerConfigBuilder {
+        ServerConfigBuilder { unchecked, ..self }
+    }
+
     /// Checks everything.
     ///
     /// # Errors
@@ -310,6 +331,8 @@ impl ServerConfigBuilder {
         let replaced = doubts::replaced_security(&self.file, &settings);
         Faults::check(self.file.iter().filter_map(protections::torn_key).collect())?;
         Faults::check(providers::resolve(&mut settings, &self.outside))?;
+        let unchecked: Vec<_> =
+            self.unchecked.iter().filter_map(|name| settings.remove(name)).collect();
         let images = Images::take(&mut settings, &self.outside);
         let mut config =
             Given::new(settings.clone()).resolve(self.strict).map_err(|mut faults| {
@@ -323,6 +346,7 @@ impl ServerConfigBuilder {
             Vec::from_iter(images.apply(&mut config).err().map(ServerConfigError::Demand));
         faults.extend(protections::check_node(&mut config, &settings));
         Faults::check(faults)?;
+        config.given.0.extend(unchecked.into_iter().map(|it| (it.name.into(), it.value.into())));
         config.doubts.extend(replaced);
         if !reads_kafka {
             config.doubts.extend(doubts::unread(&self.unread));

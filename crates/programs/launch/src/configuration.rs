@@ -1,9 +1,8 @@
 //! From the command line, the environment and a file to a checked configuration.
 
 use crate::arguments::{BrokerArguments, ForeignEnvironment};
-use crate::services::{Reader, unknown_name};
+use crate::services::Reader;
 use headwater_metadata::config::{ServerConfig, ServerConfigBuilder, ServerConfigError, Warning};
-use headwater_types::properties;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs;
@@ -54,18 +53,14 @@ pub fn load_with_services(
 }
 
 fn load_for(arguments: &BrokerArguments, reader: Reader) -> Result<(Loaded, Settings), String> {
-    let (builder, given) = gather(arguments)?;
-    let client_auth = client_auth_of_services(&given, reader);
-    let builder = client_auth.keys().fold(builder, |builder, name| builder.set(name, ""));
-    // A strict reading would reject the services' settings.
-    let server = builder.clone().build_or_faults();
-    let mut server = server.map_err(|_| all_faults(builder.strict(arguments.strict), reader))?;
-    let names = reader.take_names(&mut server.warnings);
-    if let Some(unknown) = unknown_names(&server.warnings).filter(|_| arguments.strict) {
-        return Err(unknown);
-    }
+    let builder = gather(arguments)?.strict(arguments.strict);
+    let names = reader.of_services(&builder.names());
+    let mut server = builder.unchecked(names.clone()).build_or_faults().map_err(|faults| {
+        let lines: Vec<String> = faults.all().map(ToString::to_string).collect();
+        lines.join("\n")
+    })?;
     let with_value = |name: String| server.setting(&name).map(|value| (name, value));
-    let services: Settings = names.into_iter().filter_map(with_value).chain(client_auth).collect();
+    let services: Settings = names.into_iter().filter_map(with_value).collect();
     arguments.add_scram.iter().try_for_each(|user| server.add_scram(user))?;
     for warning in summarize(&server.warnings) {
         tracing::warn!("{warning}");
@@ -78,65 +73,22 @@ fn load_for(arguments: &BrokerArguments, reader: Reader) -> Result<(Loaded, Sett
     Ok((Loaded { server, security_warnings }, services))
 }
 
-/// The faults of settings that a lenient reading has rejected, a line each.
-fn all_faults(builder: ServerConfigBuilder, reader: Reader) -> String {
-    let Err(faults) = builder.build_or_faults() else {
-        return "a file that the settings name has changed: try again".to_owned();
-    };
-    let lines = faults.all().cloned().filter_map(|fault| match fault {
-        ServerConfigError::Unknown(mut warnings) => {
-            reader.take_names(&mut warnings);
-            unknown_names(&warnings)
-        }
-        other => Some(other.to_string()),
-    });
-    lines.collect::<Vec<_>>().join("\n")
-}
-
-fn unknown_names(warnings: &[Warning]) -> Option<String> {
-    let unknown: Vec<_> =
-        warnings.iter().filter(|it| unknown_name(it).is_some()).cloned().collect();
-    (!unknown.is_empty()).then(|| ServerConfigError::Unknown(unknown).to_string())
-}
-
-/// The services' settings for client certificates. A secured broker rejects such a name as a misspelt one of its own,
-/// so it must not see their values.
-fn client_auth_of_services(given: &Settings, reader: Reader) -> Settings {
-    let names: Vec<&str> = given.keys().map(String::as_str).collect();
-    let names = reader.of_services(&names).into_iter().filter(|it| it.contains("client.auth"));
-    names.filter_map(|name| Some((name.to_owned(), given.get(name)?.clone()))).collect()
-}
-
-/// All sources of settings. The map has those of properties, variables and options, as they are written.
-fn gather(arguments: &BrokerArguments) -> Result<(ServerConfigBuilder, Settings), String> {
+/// All sources of settings.
+fn gather(arguments: &BrokerArguments) -> Result<ServerConfigBuilder, String> {
     let told = |error: ServerConfigError| error.to_string();
     let is_kafkas = arguments.env == Some(ForeignEnvironment::Kafka);
     let prefixes = if is_kafkas { &PREFIXES[..] } else { &PREFIXES[..1] };
     let variables = environment(std::env::vars_os(), prefixes)?;
     let mut builder =
         ServerConfig::builder().files(|path| fs::read(path)).environment(variables.clone());
-    let pair = |text: &String| text.split_once('=').map(|it| (it.0.trim().into(), it.1.into()));
-    let mut given: Settings = arguments.default.iter().filter_map(pair).collect();
     let mut config = arguments.config.as_deref();
     if is_kafkas {
-        builder = builder.kafka_environment(variables.clone());
+        builder = builder.kafka_environment(variables);
         config = config.or(Some(Path::new(KAFKA_IMAGE_FILE)).filter(|file| may_exist(file)));
     }
     if let Some(path) = config {
-        let text = read(path)?;
-        builder = builder.file(&path.display().to_string(), &text).map_err(told)?;
-        let entries = properties::parse(&text).unwrap_or_default().into_iter();
-        let is_toml = path.extension().is_some_and(|it| it.eq_ignore_ascii_case("toml"));
-        // TOML's dotted keys read as properties, but for the quotes around a value.
-        let unquoted = |value: &str| value.trim().trim_matches(['"', '\'']).to_owned();
-        given.extend(
-            entries.map(|it| (it.key, if is_toml { unquoted(&it.value) } else { it.value })),
-        );
+        builder = builder.file(&path.display().to_string(), &read(path)?).map_err(told)?;
     }
-    given.extend(variables.into_iter().filter_map(|(name, value)| {
-        Some((name.strip_prefix("HEADWATER_")?.to_ascii_lowercase().replace('_', "."), value))
-    }));
-    given.extend(arguments.set.iter().filter_map(pair));
     for default in &arguments.default {
         let (name, value) = default.split_once('=').ok_or_else(|| {
             format!("--default {default}: expected KEY=VALUE, e.g. --default log.dirs=/data")
@@ -149,7 +101,7 @@ fn gather(arguments: &BrokerArguments) -> Result<(ServerConfigBuilder, Settings)
     if is_kafkas {
         builder = headwater_broker::use_kafka_volume(builder).map_err(told)?;
     }
-    Ok((builder, given))
+    Ok(builder)
 }
 
 /// Whether a file is there, or cannot be reached: reading it then tells why. A broker that took the latter
@@ -307,6 +259,27 @@ mod tests {
         arguments.set.push("num.partitions=many".to_owned());
         let both = load_with_services(&arguments).unwrap_err();
         assert!(both.lines().count() == 2 && both.contains(unknown), "{both}");
+    }
+
+    #[test]
+    fn a_toml_table_may_hold_a_services_setting_for_client_certificates() {
+        let folder = tempfile::tempdir().unwrap();
+        let config = Some(folder.path().join("node.toml"));
+        let write = |table: &str| {
+            let secured = "listeners = 'SASL_PLAINTEXT://127.0.0.1:0'\nsasl.enabled.mechanisms = 'SCRAM-SHA-512'";
+            fs::write(
+                folder.path().join("node.toml"),
+                format!("{secured}\n[{table}]\nauth = 'required'"),
+            )
+            .unwrap();
+        };
+        let (set, default, add_scram) = Default::default();
+        let arguments =
+            BrokerArguments { config, set, default, env: None, add_scram, strict: false };
+        write("sql.ssl.client");
+        assert_eq!(load_with_services(&arguments).unwrap().1["sql.ssl.client.auth"], "required");
+        write("slq.ssl.client");
+        assert!(load_with_services(&arguments).unwrap_err().contains("no certificate"));
     }
 
     #[test]

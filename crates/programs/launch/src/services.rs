@@ -1,7 +1,5 @@
 //! Tells the settings of the platform's services from those of the broker, in the node's one file.
 
-use headwater_metadata::config::Warning;
-
 const SHARED: &str = "services.";
 const PREFIXES: [&str; 6] = [SHARED, "registry.", "connect.", "sql.", "rest.", "console."];
 
@@ -26,28 +24,13 @@ pub(crate) enum Reader {
 impl Reader {
     /// Chooses the services' settings among `names`. Without any `services.*` the file may be older than these
     /// prefixes, so a name in doubt stays unknown.
-    pub fn of_services<'a>(self, names: &[&'a str]) -> Vec<&'a str> {
+    pub fn of_services(self, names: &[&str]) -> Vec<String> {
         let is_marked = names.iter().any(|name| name.starts_with(SHARED));
         let is_chosen = |name: &&str| {
             PREFIXES.iter().any(|prefix| name.starts_with(prefix))
                 && (is_marked || (self == Reader::Platform && !OF_WORKERS.contains(name)))
         };
-        names.iter().copied().filter(is_chosen).collect()
-    }
-
-    /// Removes the warnings about the services' settings, and gives their names.
-    pub fn take_names(self, warnings: &mut Vec<Warning>) -> Vec<String> {
-        let unknown: Vec<&str> = warnings.iter().filter_map(unknown_name).collect();
-        let names: Vec<String> = self.of_services(&unknown).into_iter().map(Into::into).collect();
-        warnings.retain(|it| unknown_name(it).is_none_or(|name| !names.iter().any(|n| n == name)));
-        names
-    }
-}
-
-pub(crate) fn unknown_name(warning: &Warning) -> Option<&str> {
-    match warning {
-        Warning::Unknown { name, .. } => Some(name),
-        _ => None,
+        names.iter().copied().filter(is_chosen).map(str::to_owned).collect()
     }
 }
 
