@@ -365,9 +365,22 @@ fn a_check_rejects_what_a_start_would() {
 #[test]
 fn keys_for_other_programs_stay_without_effect() {
     let folder = TempDir::new().unwrap();
+    let check = |lines: &str, options: &str| {
+        write(&folder, "server.properties", lines);
+        finish(&mut program(&folder, &format!("--config server.properties --check {options}")))
+    };
     let lines =
-        "rest.port=8083\nrest.extension.classes=a.B\nconnect.protocol=eager\nconsole.colour=no";
-    write(&folder, "server.properties", lines);
-    let (code, said) = finish(&mut program(&folder, "--config server.properties --check"));
-    assert_eq!((code, said.matches("unknown configuration key").count()), (0, 4), "{said}");
+        "rest.port=8083\nrest.extension.classes=a.B\nconnect.protocol=eager\nconsole.colour=no
+        sql.ssl.mode=require\nconnect.sasl.user=a\nrest.client.ssl.enabled=true";
+    let (code, said) = check(lines, "");
+    assert_eq!((code, said.matches("unknown configuration key").count()), (0, 7), "{said}");
+    // In these cases the key is meant for the service.
+    for (lines, options) in [
+        ("sql.ssl.mode=require\nservices.idle.timeout.ms=1", ""),
+        ("sql.ssl.mode=require", "--strict"),
+        ("sql.ssl.truststore.locaton=a", ""),
+    ] {
+        let (code, said) = check(lines, options);
+        assert!(code == 2 && said.contains("sql: "), "{lines}: {said}");
+    }
 }

@@ -55,7 +55,7 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
         Mode::Alone => (headwater_launch::load(&arguments)?, Settings::new()),
         Mode::Together => headwater_launch::load_with_services(&arguments)?,
     };
-    let node = Arc::new(describe::node(&loaded.server, for_services));
+    let node = Arc::new(describe::node(&loaded.server, for_services, arguments.strict));
     for name in serving::unknown_shared(&node)? {
         let text = format!("unknown configuration key {name}; services.* takes only HTTP settings");
         if arguments.strict {

@@ -20,7 +20,7 @@ const OF_OAUTH: [&str; 7] = [
     "sasl.oauthbearer.token.endpoint.url",
 ];
 
-pub(crate) fn node(server: &ServerConfig, for_services: Settings) -> Node {
+pub(crate) fn node(server: &ServerConfig, for_services: Settings, is_strict: bool) -> Node {
     let of_broker = server.listeners.iter().filter(|_| server.is_broker());
     let mut listeners: Vec<Listener> = of_broker.map(|it| listener(server, &it.name)).collect();
     listeners.sort_by_key(|listener| listener.name != server.inter_broker_listener);
@@ -33,6 +33,7 @@ pub(crate) fn node(server: &ServerConfig, for_services: Settings) -> Node {
         listeners,
         controller_listeners: controllers.map(|it| listener(server, &it.name)).collect(),
         for_services,
+        is_strict,
         checks_acls: !is_unset("authorizer.class.name"),
         is_alone: is_unset("controller.quorum.voters")
             && is_unset("controller.quorum.bootstrap.servers"),

@@ -54,6 +54,8 @@ pub(crate) struct Node {
     pub identity: Result<Identity, String>,
     /// `services.*` and the settings with a service's name in front.
     pub for_services: Settings,
+    /// `--strict`: no setting is meant for another program.
+    pub is_strict: bool,
     pub checks_acls: bool,
     /// Its settings name no other node.
     pub is_alone: bool,

@@ -8,7 +8,9 @@ use crate::part::{Context, Mode};
 use crate::properties::{LISTENERS, Properties};
 use crate::variables;
 use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
-use headwater_http::internal::Ports;
+use headwater_client::{ConfigError, Security};
+use headwater_http::HttpSettings;
+use headwater_http::internal::{Ports, http_table};
 use headwater_settings::internal::Providers;
 use std::path::PathBuf;
 
@@ -164,9 +166,9 @@ impl Names {
     /// The service's settings in the node's file. Without any `services.*`, a name may be meant for another program.
     fn of_node(&self, node: &Node) -> Settings {
         let mut own = node.settings_of(&format!("{}.", self.part));
-        if node.settings_of(SHARED).is_empty() {
+        if node.settings_of(SHARED).is_empty() && !node.is_strict {
             own.retain(|name, _| {
-                let is_tolerated = (self.tolerates)(name);
+                let is_tolerated = (self.tolerates)(name) && !is_foreign_security(name);
                 if !is_tolerated {
                     tracing::warn!("unknown configuration key {}.{name}", self.part);
                 }
@@ -210,6 +212,19 @@ impl Names {
         }
         Ok(given)
     }
+}
+
+/// Whether a name has `ssl.` or `sasl.`, but is not even close to a setting of ours, as `ssl.mode`. Kafka's clients
+/// would reject it.
+fn is_foreign_security(name: &str) -> bool {
+    let starts = ["enable.ssl.", "enable.sasl.", "ssl.", "sasl."].map(|it| name.find(it));
+    let Some(rest) = starts.into_iter().flatten().min().and_then(|at| name.get(at..)) else {
+        return false;
+    };
+    let is_far = |error| matches!(error, ConfigError::Unknown { nearest: None, .. });
+    !HttpSettings::knows(name)
+        && is_far(ConfigError::unknown(rest, http_table().into_iter().map(|it| it.name)))
+        && Security::from_properties([(rest, "")]).is_err_and(is_far)
 }
 
 /// A reference that stayed in place would become a password that anybody can guess.
