@@ -209,11 +209,10 @@ impl Consumer {
         let again_ms = now_ms.saturating_add(self.settings.backoff.max_ms);
         let errors = match outcome {
             Outcome::Refreshed(outcome) => {
-                // A cluster that was there comes back; one that never was may be a slip.
-                let was_known = self.refreshing.is_known();
                 self.refreshing.answered(now_ms, outcome.is_ok());
                 self.missing.look_again();
-                let error = outcome.err().filter(|error| !was_known || !is_passing(error));
+                let error =
+                    outcome.err().filter(|it| !is_passing(it) || self.refreshing.reports(it));
                 error.into_iter().for_each(|error| self.fetcher.tell(error.into()));
                 Vec::new()
             }

@@ -309,12 +309,14 @@ fn a_cluster_that_was_never_there_is_told_of_soon() {
         let mut world = World::new(settings());
         world.cluster = Cluster::default();
         begin(&mut world.core);
-        for _ in 0..2 {
+        // The first connection may have broken because its broker stopped.
+        for is_reported in [false, true, true] {
             world.pump();
             let is_refresh = |call: &Call| matches!(call, Call::Refresh(_));
             let refresh = world.under_way.iter().position(is_refresh).expect("it is looked for");
             world.end(refresh, false);
-            assert!(matches!(world.core.take_next(), Next::Error(ConsumerError::Call(_))));
+            let next = world.core.take_next();
+            assert_eq!(matches!(next, Next::Error(ConsumerError::Call(_))), is_reported);
             world.now_ms += settings().backoff.max_ms;
         }
     }

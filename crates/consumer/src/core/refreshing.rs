@@ -1,7 +1,7 @@
 //! Metadata that the consumer wants: what is missing, at a pace that a cluster in trouble can stand,
 //! and everything again when it is old.
 
-use headwater_client::core::{Backoff, Cluster, MetadataRequestFor};
+use headwater_client::core::{Backoff, CallError, Cluster, ConnectionError, MetadataRequestFor};
 
 /// Metadata that is wanted, and the pace at which it is asked for.
 #[derive(Debug)]
@@ -11,6 +11,8 @@ pub(super) struct Refreshing {
     for_member: ForMember,
     /// Whether the cluster has ever answered.
     known: bool,
+    /// Whether a request for metadata has ever failed.
+    has_failed: bool,
     resume_ms: u64,
     backoff: Backoff,
     /// When what is known is too old, and after how long that is.
@@ -36,6 +38,7 @@ impl Refreshing {
             under_way: None,
             for_member: ForMember::No,
             known: false,
+            has_failed: false,
             resume_ms: 0,
             backoff,
             old_ms: now_ms.saturating_add(age_max_ms),
@@ -48,9 +51,20 @@ impl Refreshing {
         self.known |= cluster.brokers().len() > 0;
     }
 
-    /// Whether the cluster has ever answered.
-    pub(super) fn is_known(&self) -> bool {
-        self.known
+    /// Notes a transient failure, and tells whether the application should hear of it.
+    ///
+    /// A cluster that has answered comes back, but one that never has may be a mistake in the settings. The first
+    /// broken connection proves nothing: that broker may just have stopped, and the next attempt asks another.
+    pub(super) fn reports(&mut self, error: &CallError) -> bool {
+        let is_broken = matches!(
+            error,
+            CallError::Connection {
+                cause: ConnectionError::ClosedByPeer | ConnectionError::Io { .. },
+                ..
+            }
+        );
+        let has_failed = std::mem::replace(&mut self.has_failed, true);
+        !self.known && (has_failed || !is_broken)
     }
 
     /// Whether the cluster has never answered, and is not asked either.
