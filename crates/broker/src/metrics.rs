@@ -16,6 +16,7 @@ use crate::shared::Shared;
 use headwater_client::internal::Page;
 use headwater_node::{GroupStatuses, OffsetStatus, Outbox, PartitionStatus};
 use std::collections::BTreeMap;
+use std::fmt::Write;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -72,7 +73,6 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
         .map(|partition| (partition.name().clone(), partition.id().partition, partition.status()))
         .collect();
     let mut page = Page::default();
-    topics(&mut page, &statuses);
     partitions(&mut page, &statuses);
     cluster(&mut page, shared, &statuses);
     replicas::render(&mut page, shared);
@@ -89,13 +89,22 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     requests(&mut page, shared);
     latencies(&mut page, shared);
     process(&mut page, shared);
+    let mut text = String::new();
+    topics(&mut text, &statuses);
+    append(&mut text, page);
+    text
+}
+
+fn append(text: &mut String, mut page: Page) {
     page.describe(help);
-    page.to_string()
+    // Writing to a string cannot fail.
+    let _ = write!(text, "{page}");
 }
 
 type Statuses = [(Arc<str>, headwater_types::PartitionIndex, PartitionStatus)];
 
-fn topics(page: &mut Page, statuses: &Statuses) {
+/// The topics have no limit, so each family gets its own page. One page for all would double the peak of memory.
+fn topics(text: &mut String, statuses: &Statuses) {
     let mut all = TopicSums::default();
     let mut by_topic: BTreeMap<&str, TopicSums> = BTreeMap::new();
     for (topic, _, status) in statuses {
@@ -103,12 +112,15 @@ fn topics(page: &mut Page, statuses: &Statuses) {
         by_topic.entry(topic).or_default().add(status);
     }
     for (index, (name, total)) in all.figures().into_iter().enumerate() {
-        page.add(name, &[], total);
+        let mut page = Page::default();
+        let family = page.family(name);
+        family.add(&[], total);
         for (topic, sums) in &by_topic {
             if let Some((_, value)) = sums.figures().get(index) {
-                page.add(name, &[("topic", topic)], *value);
+                family.add(&[("topic", topic)], *value);
             }
         }
+        append(text, page);
     }
 }
 
