@@ -237,30 +237,9 @@ impl<K: Data, V: Data> Stream<K, V> {
     /// As [`repartition`](Self::repartition), but the bytes from `route` choose the partition. A
     /// record can so reach the task that reads the same key in another format.
     ///
-    /// The partition is the one that Kafka's producer gives a key with these bytes. Equal keys must
-    /// give equal bytes. An error follows the topology's [rule](crate::OnError).
-    ///
-    /// Later operators take the records as partitioned. So the other side of a join needs the same
-    /// placement. A query by key looks in the partition of the key's own bytes, so it can miss a row
-    /// behind this operator. So can a foreign-key join that has such a table on its right side.
-    ///
-    /// ```
-    /// use headwater_streams::{TestDriver, Topology};
-    ///
-    /// // The keys have the form `CUSTOMER/ORDER`. One task gets all orders of a customer.
-    /// let mut shop = Topology::new("shop");
-    /// shop.stream::<String, i64>("orders")
-    ///     .repartition_by("by-customer", |key| {
-    ///         let (customer, _) = key.split_once('/').ok_or("the key has no customer")?;
-    ///         Ok(customer.as_bytes().to_vec())
-    ///     })
-    ///     .to("copy");
-    ///
-    /// let mut driver = TestDriver::new(&shop)?;
-    /// driver.send("orders", "ada/17", 5_i64, 0)?;
-    /// assert_eq!(driver.read::<String, i64>("copy")?[0].key, "ada/17");
-    /// # Ok::<(), headwater_streams::BoxError>(())
-    /// ```
+    /// It is hidden because the caller must place both sides of a join alike, and nothing checks that. Queries by key
+    /// and foreign-key joins look in the partition of the key's own bytes, so they would miss rows behind it.
+    #[doc(hidden)]
     pub fn repartition_by(
         &self,
         name: &str,
