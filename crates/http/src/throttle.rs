@@ -1,7 +1,8 @@
-//! Slows the guessing of passwords down, and locks no user out.
+//! Slows the guessing of passwords down.
 //!
 //! Credentials that were right at an address pass at once. All others wait for a turn of their user at that address,
-//! and then for a turn of the address. A wrong password keeps both turns for a while.
+//! and then for a turn of the address. A wrong password keeps its turns for a while. Requests with the same credentials
+//! take one place in those queues, so that many clients with an old password do not keep the new one out.
 
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
@@ -19,7 +20,7 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 const KNOWN_MAX: usize = 100_000;
 
 type Hash = [u8; 32];
-/// An address, alone or with a user.
+/// An address, alone or with the hash of a user or of credentials.
 type Queue = (IpAddr, Option<Hash>);
 
 /// The throttle of one service's logins.
@@ -47,7 +48,7 @@ impl LoginThrottle {
         let is_known = self.known.lock().contains(&key);
         let mut release = None;
         if !is_known {
-            release = Some(timeout(WAIT_MAX, self.turns(address, user)).await.ok().flatten()?);
+            release = Some(timeout(WAIT_MAX, self.turns(key, user)).await.ok().flatten()?);
         }
         let outcome = check.await;
         if outcome.as_ref().is_err_and(is_wrong) {
@@ -65,15 +66,21 @@ impl LoginThrottle {
     }
 
     /// A message ends the turns at once. Without one they last for the pause, also if the caller hangs up.
-    async fn turns(&self, address: IpAddr, user: &str) -> Option<oneshot::Sender<()>> {
-        let of_user = self.turn((address, Some(Sha256::digest(user).into())), 1).await?;
-        let of_address = self.turn((address, None), TURNS_OF_ADDRESS).await?;
+    async fn turns(&self, key: (IpAddr, Hash), user: &str) -> Option<oneshot::Sender<()>> {
+        let (address, credentials) = key;
+        let mut turns = vec![self.turn((address, Some(credentials)), 1).await?];
+        // The request before this one may have shown that they are right.
+        let is_known = self.known.lock().contains(&key);
+        if !is_known {
+            turns.push(self.turn((address, Some(Sha256::digest(user).into())), 1).await?);
+            turns.push(self.turn((address, None), TURNS_OF_ADDRESS).await?);
+        }
         let (release, released) = oneshot::channel();
         tokio::spawn(async move {
             if released.await.is_err() {
                 sleep(PAUSE).await;
             }
-            drop((of_user, of_address));
+            drop(turns);
         });
         Some(release)
     }
@@ -128,6 +135,16 @@ mod tests {
         assert_eq!(guesses[..3], [0, 1, 2].map(Some));
         assert_eq!(guesses[22..], [None; 3]);
         assert_eq!([known, other_user, other_address], [Some(0); 3]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_with_an_old_password_delay_the_new_one_by_one_pause() {
+        let throttle = LoginThrottle::default();
+        let (_, new) = tokio::join!(
+            join_all((0..25).map(|_| wait(&throttle, 1, "alice", "old"))),
+            join_all((0..25).map(|_| wait(&throttle, 1, "alice", "right"))),
+        );
+        assert_eq!(new, [Some(1); 25]);
     }
 
     #[tokio::test(start_paused = true)]
