@@ -78,21 +78,28 @@ impl Grower {
         if due.is_empty() { Ok(Vec::new()) } else { reassign(admin, due).await }
     }
 
-    /// The topics with too few replicas, and their factors.
+    /// The topics with too few replicas, and their factors. It reads the brokers' default only if a topic depends on it,
+    /// because a service's user may lack the permission.
     async fn short_topics(
         &self,
         admin: &AdminClient,
         layout: &Layout,
     ) -> Result<BTreeMap<String, usize>, Error> {
-        let default = default_factor(admin, layout).await?;
-        let short = admin.list_topics().await?.into_iter().filter_map(|topic| {
-            let wanted = match self.topics.factor(&topic.name)? {
-                Factor::Of(count) => count,
-                Factor::ClusterDefault => default,
+        let (mut short, mut default) = (BTreeMap::new(), None);
+        for topic in admin.list_topics().await? {
+            let has_room = topic.replication_factor < layout.brokers.len();
+            let wanted = match (self.topics.factor(&topic.name).filter(|_| has_room), default) {
+                (None, _) => continue,
+                (Some(Factor::Of(count)), _) | (Some(Factor::ClusterDefault), Some(count)) => count,
+                (Some(Factor::ClusterDefault), None) => {
+                    *default.insert(default_factor(admin, layout).await?)
+                }
             };
-            (topic.replication_factor < wanted).then_some((topic.name, wanted))
-        });
-        Ok(short.collect())
+            if topic.replication_factor < wanted {
+                short.insert(topic.name, wanted);
+            }
+        }
+        Ok(short)
     }
 }
 
