@@ -27,9 +27,13 @@ impl ConnectApi {
         let Some(url) = own.get(URL) else { return Ok(None) };
         let mut ssl = below(own.given(), "ksql.connect.");
         ssl.retain(|name, _| name.starts_with("ssl."));
+        if url.contains('@') {
+            return Err(ConfigError(format!("{URL} must have no login; set {LOGIN_FILE}")));
+        }
         // The worker that confirms the caller must be the one that gets the request.
-        if url.contains(['@', ',']) {
-            return Err(ConfigError(format!("{URL} must be one URL without a login")));
+        let (url, others) = url.split_once(',').unwrap_or((url, ""));
+        if !others.is_empty() {
+            tracing::warn!("{URL} names several workers, and only the first one is used");
         }
         if !ssl.is_empty() {
             ssl.insert("security.protocol".to_owned(), "SSL".to_owned());

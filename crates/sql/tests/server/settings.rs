@@ -16,6 +16,7 @@ fn a_usual_file_is_taken() {
                 ksql.logging.processing.topic.auto.create=true
                 ksql.logging.processing.rows.include=true
                 ksql.schema.registry.url=http://127.0.0.1:8081
+                ksql.connect.url=http://127.0.0.1:8083,http://127.0.0.1:8084
                 ksql.advertised.listener=http://127.0.0.1:8088
                 ksql.streams.auto.offset.reset=earliest
                 ksql.streams.num.standby.replicas=1
