@@ -5,7 +5,7 @@
 use headwater_settings::internal::{
     PROVIDERS, Providers, Secrets, Source, check_path, file_text, read_bounded, text,
 };
-use headwater_settings::{Finding, Properties, Setting, Settings};
+use headwater_settings::{Finding, Kind, Properties, Setting, Settings};
 use std::fmt::Display;
 use std::fs::{self, File};
 use std::io;
@@ -44,6 +44,18 @@ pub fn unknown_settings<'a>(
     let of_providers = [text(PROVIDERS), Setting::ignored("config.providers.*")];
     let known = [table, &crate::settings::table(), &of_providers].concat();
     Settings::unknown(&known, names.into_iter().map(String::as_str))
+}
+
+/// Lowers a number that only a `u64` can hold to the greatest one that `table` accepts. Release 0.1.1 took such a
+/// number for a setting without an upper bound.
+pub fn cap_numbers(table: &[Setting], given: &mut Properties) {
+    for setting in table.iter().filter(|it| it.kind == Kind::Long && it.range.1 == i64::MAX) {
+        if let Some(value) = given.get_mut(setting.name)
+            && let Ok(number) = value.trim().parse::<u64>()
+        {
+            *value = i64::try_from(number).unwrap_or(i64::MAX).to_string();
+        }
+    }
 }
 
 /// A reference gives the same value here as in the node's file.

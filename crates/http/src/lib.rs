@@ -74,7 +74,7 @@ pub mod internal {
         Permissions, Resource, Route, WHOAMI, failed_login, on_behalf_of, routes_in_markdown,
         topic_of_subject,
     };
-    pub use crate::config::{log_warnings, unknown_settings, with_providers};
+    pub use crate::config::{cap_numbers, log_warnings, unknown_settings, with_providers};
     pub use crate::fault::Fault;
     pub use crate::login::NODE_LOGIN;
     pub use crate::ports::Ports;

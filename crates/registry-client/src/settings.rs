@@ -6,7 +6,7 @@ use headwater_client::ConfigError;
 use headwater_client::core::warn_without_effect;
 use headwater_client::http::{Authorization, ServiceClient};
 use headwater_client::typed::Part;
-use headwater_settings::internal::{at_least, flag, number, text};
+use headwater_settings::internal::{flag, number, text};
 use headwater_settings::{Kind, Properties, Setting, Settings as Checked};
 use std::time::Duration;
 
@@ -29,7 +29,8 @@ headwater_settings::table! {
     READ_TIMEOUT = number("http.read.timeout.ms", 0, U32_MAX);
     KEY_STRATEGY = text("key.subject.name.strategy").or("TopicNameStrategy");
     RETRIES = number("max.retries", 0, U32_MAX);
-    CACHED = at_least("max.schemas.per.subject", 0);
+    // It takes any `usize`, and a number in the table ends at `i64::MAX`.
+    CACHED = text("max.schemas.per.subject");
     NORMALIZES = flag("normalize.schemas");
     PAUSE_MAX = number("retries.max.wait.ms", 0, U32_MAX);
     PAUSE = number("retries.wait.ms", 0, U32_MAX);
@@ -130,6 +131,9 @@ impl Settings {
         let header = |header, setting| Some((header, given.get(setting)?.to_owned()));
         let headers =
             [header("target-sr-cluster", CLUSTER), header("confluent-identity-pool-id", POOL)];
+        let count = |value: &str| {
+            value.parse::<usize>().map_err(|_| ConfigError::value(CACHED.name, value, "a number"))
+        };
         let read_timeout = given.millis(READ_TIMEOUT).filter(|time| !time.is_zero());
         Ok(Self {
             service,
@@ -139,7 +143,7 @@ impl Settings {
             retries: given.value(RETRIES).unwrap_or(limits::RETRIES),
             pause: given.millis(PAUSE).unwrap_or(limits::RETRY_PAUSE),
             pause_max: given.millis(PAUSE_MAX).unwrap_or(limits::RETRY_PAUSE_MAX),
-            cached_max: given.value(CACHED).unwrap_or(limits::CACHED_MAX),
+            cached_max: given.get(CACHED).map_or(Ok(limits::CACHED_MAX), count)?,
             normalizes: given.flag(NORMALIZES),
             writer_schema: writer_schema(given),
             key_subjects: strategy(given, KEY_STRATEGY)?,

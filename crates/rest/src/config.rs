@@ -5,7 +5,7 @@ use crate::limits::{ANSWER_BYTES_MAX, INSTANCES_MAX, READERS_MAX};
 use headwater_client::{CLIENT_SETTINGS, ClientConfig, Security};
 use headwater_consumer::ConsumerConfig;
 use headwater_http::HttpSettings;
-use headwater_http::internal::{log_warnings, unknown_settings, with_providers};
+use headwater_http::internal::{cap_numbers, log_warnings, unknown_settings, with_providers};
 use headwater_producer::ProducerConfig;
 use headwater_registry_client::RegistryClient;
 use headwater_settings::internal::{at_least, flag, number, take, take_table, text};
@@ -116,6 +116,7 @@ impl RestConfig {
     }
 
     fn parse(mut given: Properties, warnings: &mut Vec<Finding>) -> Result<Self, ConfigError> {
+        cap_numbers(TABLE, &mut given);
         // The proxy's own settings come first, because some of them begin with `consumer.`.
         let own = take_table(TABLE, &mut given).map_err(ConfigError)?;
         let mut registry = of_registry(&mut given);

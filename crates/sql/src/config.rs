@@ -9,7 +9,7 @@ use headwater_client::{CLIENT_SETTINGS, Security};
 use headwater_formats::Value;
 use headwater_http::HttpSettings;
 use headwater_http::internal::{
-    AUTHORIZATION_ENABLED, log_warnings, unknown_settings, with_providers,
+    AUTHORIZATION_ENABLED, cap_numbers, log_warnings, unknown_settings, with_providers,
 };
 use headwater_registry_client::RegistryClient;
 use headwater_settings::internal::{at_least, check, flag, number, take, take_table, text};
@@ -180,6 +180,7 @@ impl SqlConfig {
 
     fn parse(mut given: Properties, warnings: &mut Vec<Finding>) -> Result<Self, ConfigError> {
         crate::compatibility::adapt(&mut given, warnings);
+        cap_numbers(TABLE, &mut given);
         let own = take_table(TABLE, &mut given).map_err(ConfigError)?;
         let advertised = advertised(&own, &mut given)?;
         let needs_authorizer = authorization(&own, &mut given)?;

@@ -110,6 +110,21 @@ fn each_service_takes_secrets_from_providers_hides_them_and_warns_of_a_misspelle
 }
 
 #[test]
+fn a_limit_may_be_as_high_as_in_the_first_release() {
+    let folder = TempDir::new().unwrap();
+    for start in [
+        "sql --set ksql.max.push.queries",
+        "rest --set consumer.instance.timeout.ms",
+        "rest --set schema.registry.url=http://localhost:1 --set max.schemas.per.subject",
+    ] {
+        for (value, expected) in [(u64::MAX.to_string(), 0), ("-1".to_owned(), 2)] {
+            let (code, said) = finish(&mut program(&folder, &format!("{start}={value} --check")));
+            assert_eq!(code, expected, "{start}={value}: {said}");
+        }
+    }
+}
+
+#[test]
 fn version_and_help_succeed() {
     let folder = TempDir::new().unwrap();
     let (code, said) = finish(&mut program(&folder, "--version"));
