@@ -374,11 +374,14 @@ fn keys_for_other_programs_stay_without_effect() {
         sql.ssl.mode=require\nconnect.sasl.user=a\nrest.client.ssl.enabled=true";
     let (code, said) = check(lines, "");
     assert_eq!((code, said.matches("unknown configuration key").count()), (0, 7), "{said}");
+    let (code, said) = check("sql.password=${vault:a:b}\nregistry.token=a${env:B}", "");
+    assert_eq!((code, said.matches("unknown and ignored").count()), (0, 2), "{said}");
     // In these cases the key is meant for the service.
     for (lines, options) in [
         ("sql.ssl.mode=require\nservices.idle.timeout.ms=1", ""),
         ("sql.ssl.mode=require", "--strict"),
         ("sql.ssl.truststore.locaton=a", ""),
+        ("sql.ksql.hidden.topics=${vault:a:b}", ""),
     ] {
         let (code, said) = check(lines, options);
         assert!(code == 2 && said.contains("sql: "), "{lines}: {said}");

@@ -11,7 +11,6 @@ use clap::{Arg, ArgAction, ArgMatches, Command, value_parser};
 use headwater_client::{ConfigError, Security};
 use headwater_http::HttpSettings;
 use headwater_http::internal::{Ports, http_table};
-use headwater_settings::internal::Providers;
 use std::path::PathBuf;
 
 pub(crate) const BOOTSTRAP_SERVER: &str = "bootstrap-server";
@@ -207,9 +206,6 @@ impl Names {
         if let Some(temporary) = &context.demo {
             crate::demo::confine(self.part, &mut given, temporary)?;
         }
-        if !self.checks_references {
-            reject_unlisted_providers(&given)?;
-        }
         Ok(given)
     }
 }
@@ -225,19 +221,4 @@ fn is_foreign_security(name: &str) -> bool {
     !HttpSettings::knows(name)
         && is_far(ConfigError::unknown(rest, http_table().into_iter().map(|it| it.name)))
         && Security::from_properties([(rest, "")]).is_err_and(is_far)
-}
-
-/// A reference that stayed in place would become a password that anybody can guess.
-fn reject_unlisted_providers(given: &Settings) -> Result<(), String> {
-    let is_reference = |text: &str| {
-        let inner = text.split_once('}').and_then(|(inner, _)| inner.split_once(':'));
-        let unlisted = inner.filter(|(name, _)| Providers::names(given).all(|it| it != *name));
-        unlisted.is_some_and(|(name, _)| name.len() > 2 && name.chars().all(char::is_alphanumeric))
-    };
-    match given.iter().find(|(_, value)| value.split("${").skip(1).any(is_reference)) {
-        None => Ok(()),
-        Some((name, _)) => Err(format!(
-            "{name} refers to a config provider that this service's config.providers does not list"
-        )),
-    }
 }

@@ -6,6 +6,7 @@ use crate::options::Names;
 use crate::part::Facts;
 use crate::renewal::Stores;
 use headwater_http::internal::with_providers;
+use headwater_settings::internal::Providers;
 
 pub(crate) const LISTENERS: &str = "listeners";
 pub(crate) const METHOD: &str = "authentication.method";
@@ -22,6 +23,8 @@ pub(crate) struct Properties {
     pub given: Settings,
     /// The settings that refer to those providers, as they were written.
     references: Settings,
+    /// The names of the settings that refer to an unlisted provider, if the service does not check that itself.
+    pub unresolved: Vec<String>,
     /// The settings that name a listener of the embedded broker.
     pub addresses: Vec<(String, Address)>,
     /// The settings that name an embedded service.
@@ -43,6 +46,7 @@ pub(crate) struct Url {
 impl Properties {
     /// The service resolves its references itself at each start, and reports their errors.
     pub fn new(names: &'static Names, mut references: Settings) -> Properties {
+        let unresolved = if names.checks_references { Vec::new() } else { unresolved(&references) };
         let given =
             with_providers(&references, Ok::<_, String>).unwrap_or_else(|_| references.clone());
         references.retain(|name, written| given.get(name) != Some(&*written));
@@ -51,6 +55,7 @@ impl Properties {
             names,
             given,
             references,
+            unresolved,
             addresses,
             links,
             identity: None,
@@ -163,4 +168,15 @@ impl Properties {
         };
         listeners.split(',').filter_map(parse).collect()
     }
+}
+
+/// The names of the settings that refer to a provider which `config.providers` does not list.
+fn unresolved(given: &Settings) -> Vec<String> {
+    let is_reference = |text: &str| {
+        let inner = text.split_once('}').and_then(|(inner, _)| inner.split_once(':'));
+        let unlisted = inner.filter(|(name, _)| Providers::names(given).all(|it| it != *name));
+        unlisted.is_some_and(|(name, _)| name.len() > 2 && name.chars().all(char::is_alphanumeric))
+    };
+    let found = given.iter().filter(|(_, value)| value.split("${").skip(1).any(is_reference));
+    found.map(|(name, _)| name.clone()).collect()
 }

@@ -72,7 +72,18 @@ pub(crate) fn prepare(
 
 /// Reads the settings with placeholders for the addresses that are not known yet, and logs the warnings.
 pub(crate) fn check<S: Service>(service: &S, properties: &Properties) -> Result<S::Config, String> {
-    log_warnings(properties.names.part, |warnings| service.config(properties.for_check(), warnings))
+    log_warnings(properties.names.part, |warnings| {
+        let config = service.config(properties.for_check(), warnings);
+        // A reference that stayed in place would become a password that anybody can guess. It does no harm in a
+        // setting that the service ignores, which may belong to another program.
+        let is_read = |name: &&String| warnings.iter().all(|warning| warning.name != **name);
+        match properties.unresolved.iter().find(is_read) {
+            Some(name) => Err(format!(
+                "{name} refers to a config provider that this service's config.providers does not list"
+            )),
+            None => config,
+        }
+    })
 }
 
 /// The part, with settings that the caller has checked.
