@@ -202,12 +202,24 @@ async fn one_profile_operates_and_judges_all_services() {
     let stopped = "query_not_running [CSAS_B_";
     desk.await_health("", 1, &[failed, stopped]).await;
     desk.ok("connector delete out", "");
-    registry.shutdown().await;
-    let down = ["service_down [registry (group schema-registry)]", stopped];
-    desk.await_health("", 1, &down).await;
+
     // Nobody listens there.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let source = format!(
+        "name=in\nconnector.class=FileStreamSource\ntopic=c\nfile={directory}/sink\n\
+        value.converter=io.confluent.connect.avro.AvroConverter\nvalue.converter.max.retries=0\n\
+        value.converter.schema.registry.url=http://{}",
+        socket.local_addr().unwrap()
+    );
+    std::fs::write(desk.directory.path().join("source"), source).unwrap();
+    desk.ok("connector create source", "");
+    desk.await_health("", 1, &["connector_retrying [in (task 0)]", stopped]).await;
+    desk.ok("connector delete in", "");
+
+    registry.shutdown().await;
+    let down = ["service_down [registry (group schema-registry)]", stopped];
+    desk.await_health("", 1, &down).await;
     let probe = format!("--service {}", socket.local_addr().unwrap());
     desk.await_health(&probe, 1, &[down[0], stopped, "service_not_ready"]).await;
     worker.shutdown().await;

@@ -304,12 +304,13 @@ impl Member {
         }
     }
 
+    /// Other workers show the details, and `cluster health` looks in them for tasks that restart.
     fn report_details(&self) {
-        if self.group.as_ref().is_some_and(|it| it.size() > 1) {
-            for ((connector, task), handle) in &*self.shared.handles.lock() {
-                self.shared
-                    .reports
-                    .set_details(&Key::Task(connector.clone(), *task), handle.details());
+        let Some(group) = &self.group else { return };
+        for ((connector, task), handle) in &*self.shared.handles.lock() {
+            if group.size() > 1 || handle.has_had_transient_error() {
+                let key = Key::Task(connector.clone(), *task);
+                self.shared.reports.set_details(&key, handle.details());
             }
         }
     }

@@ -125,6 +125,11 @@ impl TaskHandle {
         self.aim(Target::Pause);
     }
 
+    pub fn has_had_transient_error(&self) -> bool {
+        let Status { is_restarting, restarts, .. } = &*self.status;
+        is_restarting.load(Ordering::Relaxed) || restarts.load(Ordering::Relaxed) > 0
+    }
+
     pub fn resume(&self) {
         self.aim(Target::Run);
     }

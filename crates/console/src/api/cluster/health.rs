@@ -122,7 +122,7 @@ fn may_see(permissions: &Permissions, kind: &str, subject: &str) -> bool {
         | "replica_lost"
         | "under_min_isr"
         | "under_replicated" => Resource::Topic(before("-")),
-        "connector_failed" => Resource::Connector(before(" (task ")),
+        "connector_failed" | "connector_retrying" => Resource::Connector(before(" (task ")),
         _ => return permissions.allows(Alter, Resource::Cluster),
     };
     permissions.allows(Describe, resource)

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 impl Services {
     /// The findings, some of them without subjects.
-    pub fn findings(&self) -> [Finding; 5] {
+    pub fn findings(&self) -> [Finding; 6] {
         let schemas = self.topics.iter().filter(|(_, kind)| **kind == TopicKind::Schemas);
         let has_no_registry = self.groups_of(REGISTRY_PROTOCOL).is_some_and(|all| all.is_empty());
         [
@@ -29,6 +29,16 @@ impl Services {
                 subjects: self.failed_connectors(),
                 remedy: "`headwater connector describe NAME` shows the cause. Fix it, and run \
                     `headwater connector restart NAME --failed`"
+                    .into(),
+            },
+            Finding {
+                severity: Severity::Warning,
+                kind: "connector_retrying",
+                message: "tasks that wait to try again after an error",
+                subjects: self.tasks_where(|status| {
+                    field(status, "/state") == "RUNNING" && field(status, "/details/restarting") == true
+                }),
+                remedy: "`headwater connector describe NAME` shows the cause. The task continues when that is fixed"
                     .into(),
             },
             Finding {
@@ -77,16 +87,20 @@ impl Services {
     }
 
     fn failed_connectors(&self) -> Vec<String> {
-        let mut failed = Vec::new();
-        let has_failed = |(_, value): &(&str, &[u8])| field(value, "/state") == "FAILED";
-        for (_, records) in self.read_topics(TopicKind::ConnectStatus) {
-            let connectors = with_prefix(records, "status-connector-").filter(has_failed);
-            failed.extend(connectors.map(|(name, _)| name.to_owned()));
-            let tasks = with_prefix(records, "status-task-").filter(has_failed);
-            let tasks = tasks.filter_map(|(name, _)| name.rsplit_once('-'));
-            failed.extend(tasks.map(|(name, task)| format!("{name} (task {task})")));
-        }
-        failed
+        let has_failed = |status: &[u8]| field(status, "/state") == "FAILED";
+        let connectors = self.statuses("status-connector-").filter(|it| has_failed(it.1));
+        connectors.map(|(name, _)| name.to_owned()).chain(self.tasks_where(has_failed)).collect()
+    }
+
+    fn tasks_where(&self, is_wanted: impl Fn(&[u8]) -> bool) -> Vec<String> {
+        let tasks = self.statuses("status-task-").filter(|it| is_wanted(it.1));
+        let tasks = tasks.filter_map(|(name, _)| name.rsplit_once('-'));
+        tasks.map(|(name, task)| format!("{name} (task {task})")).collect()
+    }
+
+    fn statuses(&self, prefix: &'static str) -> impl Iterator<Item = (&str, &[u8])> {
+        let topics = self.read_topics(TopicKind::ConnectStatus);
+        topics.flat_map(move |(_, records)| with_prefix(records, prefix))
     }
 
     /// A server leaves the group of a query that has failed, until it tries again.
@@ -227,6 +241,17 @@ mod tests {
         assert_eq!(
             told(&services("c/connect/Stable", &[("connect-status", records)])),
             ["Warning connector_failed a,b-c (task 1)"]
+        );
+    }
+
+    #[test]
+    fn a_running_task_that_waits_after_an_error_is_named() {
+        let records = r#"status-task-a-0={"state":"RUNNING","details":{"restarting":true}}
+            status-task-a-1={"state":"RUNNING","details":{"restarting":false,"restarts":3}}
+            status-task-a-2={"state":"PAUSED","details":{"restarting":true}}"#;
+        assert_eq!(
+            told(&services("c/connect/Stable", &[("connect-status", records)])),
+            ["Warning connector_retrying a (task 0)"]
         );
     }
 
