@@ -67,6 +67,8 @@ fn a_second_start_goes_on_in_a_named_folder() {
         counted = await_orders(&all.sql(), counted + 10);
         let (code, said) = all.stop();
         assert!(code == 0 && folder.path().join("kept/orders-2").exists(), "{said}");
+        // With the id in there, a start after a crash need not wait for its predecessor's session to end.
+        assert!(folder.path().join("kept/.sql-state").exists());
     }
 }
 

@@ -68,18 +68,10 @@ pub(crate) fn mark_log_folder(folder: &Path) -> Result<(), Fault> {
         .map_err(|error| Fault::permanent(format!("{}: {error}", path.display())))
 }
 
-/// Keeps a part within this process, and the state of the queries within the temporary folder.
-pub(crate) fn confine(
-    part: &str,
-    given: &mut BTreeMap<String, String>,
-    temporary: &Path,
-) -> Result<(), String> {
+/// Keeps a part within this process.
+pub(crate) fn confine(given: &BTreeMap<String, String>) -> Result<(), String> {
     if let Some(name) = given.keys().find(|name| WAYS_OUT.iter().any(|end| name.ends_with(end))) {
         return Err(format!("--demo uses only the embedded parts: remove the setting {name}"));
-    }
-    if part == "sql" {
-        let state = temporary.join("sql").display().to_string();
-        given.entry("ksql.streams.state.dir".to_owned()).or_insert(state);
     }
     Ok(())
 }

@@ -203,8 +203,8 @@ impl Names {
         if let Some(servers) = matches.get_one::<String>(BOOTSTRAP_SERVER) {
             given.insert(self.bootstrap.to_owned(), servers.clone());
         }
-        if let Some(temporary) = &context.demo {
-            crate::demo::confine(self.part, &mut given, temporary)?;
+        if context.demo.is_some() {
+            crate::demo::confine(&given)?;
         }
         Ok(given)
     }
