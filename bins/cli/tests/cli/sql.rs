@@ -109,7 +109,7 @@ fn failures_without_a_server_have_their_exit_codes() {
         (["-f", "missing.sql"], 1, "missing.sql: "),
         (["-f", "loop.sql"], 1, "At most 8 scripts"),
         (["-f", "-"], 0, ""),
-        (["ftp://127.0.0.1", "-f-"], 2, "http or https"),
+        (["ftp://127.0.0.1", "-f-"], 2, "a URL like https://"),
     ] {
         let said = run(shell(&url, folder.path()).args(arguments));
         assert!(said.0 == code && said.1.contains(part), "{arguments:?}: {said:?}");
