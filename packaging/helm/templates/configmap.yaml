@@ -20,12 +20,15 @@ data:
 
     [profiles.node.settings]
     "security.protocol" = "SSL"
-    "ssl.truststore.type" = "PEM"
-    "ssl.truststore.location" = "/etc/headwater/tls/ca.crt"
-    {{- if include "headwater.isCombined" . }}
-    "ssl.keystore.type" = "PEM"
-    "ssl.keystore.location" = "/etc/headwater/tls/tls-combined.pem"
+    {{- /* The registry does not get the stores by itself, because its host is no broker's. */}}
+    {{- range $prefix := list "" "schema.registry." }}
+    "{{ $prefix }}ssl.truststore.type" = "PEM"
+    "{{ $prefix }}ssl.truststore.location" = "/etc/headwater/tls/ca.crt"
+    {{- if include "headwater.isCombined" $ }}
+    "{{ $prefix }}ssl.keystore.type" = "PEM"
+    "{{ $prefix }}ssl.keystore.location" = "/etc/headwater/tls/tls-combined.pem"
     {{- else }}
-    "ssl.key.location" = "/etc/headwater/tls/tls.key"
-    "ssl.certificate.location" = "/etc/headwater/tls/tls.crt"
+    "{{ $prefix }}ssl.key.location" = "/etc/headwater/tls/tls.key"
+    "{{ $prefix }}ssl.certificate.location" = "/etc/headwater/tls/tls.crt"
+    {{- end }}
     {{- end }}
