@@ -6,7 +6,8 @@ use tempfile::TempDir;
 
 /// The options for a demo on free ports. Its temporary folder is in the test's folder.
 fn demo(folder: &TempDir, options: &str) -> std::process::Command {
-    let line = format!("--demo {BROKER} --registry-listen 0 {options}");
+    let ports = BROKER.replace("--sql-set ksql.streams.state.dir=sql-state", "");
+    let line = format!("--demo {ports} --registry-listen 0 {options}");
     let mut command = program(folder, &line);
     command.env("TMPDIR", folder.path());
     command
