@@ -73,6 +73,8 @@ test("a failed task shows its error, and pasted JSON mends it", async ({ page, d
   await expect(dialog.getByRole("button", { name: "Form" })).toBeDisabled();
   await dialog.getByLabel("Settings as JSON").fill(JSON.stringify({ config: { ...GENERATOR, ...config, "random.seed": 0 } }).replace(":0", ":9007199254740993"));
   await dialog.getByRole("button", { name: "Save" }).click();
+  // The restarted task runs for a moment too, so only the dialog tells that the settings are saved.
+  await expect(page.getByRole("dialog")).toHaveCount(0);
   await expect(page.locator(".figures")).toContainText("1 of 1");
   expect(await stored(demo, "failing")).toMatchObject({ "random.seed": "9007199254740993" });
   await demo.shell("headwater connector delete failing");
