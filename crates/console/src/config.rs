@@ -89,7 +89,7 @@ impl ConsoleConfig {
     /// does not know.
     ///
     /// # Errors
-    /// A value is wrong, a protecting setting is misspelled, or other machines could use the console without a login.
+    /// A value is wrong, a security setting is misspelled, or other machines could use the console without a login.
     pub fn from_properties(given: BTreeMap<String, String>) -> Result<Self, ConfigError> {
         log_warnings("console", |warnings| Self::read(&given, warnings)).map_err(ConfigError)
     }

@@ -20,7 +20,7 @@ const REGISTRY: &str = "schema.registry.";
 const USE_QUOTA: &str = "give the proxy's Kafka user a quota";
 const USE_ACLS: &str = "limit the callers with ACLs";
 
-/// A protecting setting that the proxy cannot honour.
+/// A security setting that the proxy cannot honour.
 const fn refused(name: &'static str, fix: &'static str) -> Setting {
     Setting::refused(name, fix).one_of(&["false", "0"])
 }

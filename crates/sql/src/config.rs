@@ -38,7 +38,7 @@ const SERVICE_ID_BYTES_MAX: usize = 64;
 const NO_PLUGINS: &str = "the server runs no Java plug-ins";
 const NO_RATES: &str = "the server has no limit on rates";
 
-/// A protecting setting that the server cannot honour.
+/// A security setting that the server cannot honour.
 const fn refused(name: &'static str, reason: &'static str) -> Setting {
     Setting::refused(name, reason).or("none")
 }
