@@ -1,4 +1,4 @@
-# Three nodes of the whole platform, with TLS, SCRAM and ACLs. docs/containers.md shows how to fill the directory SECRETS.
+# Three nodes of the whole platform, with TLS, SCRAM and ACLs. docs/operating/containers.md shows how to fill the directory SECRETS.
 #
 #   SECRETS=~/headwater-secrets docker compose -f packaging/compose-secure.yaml up -d --build --wait
 #

@@ -1,5 +1,5 @@
 # Three open nodes, each a broker and a controller. Set the image and the sizes first.
-# The chart in helm/ adds the services, TLS and logins. docs/kubernetes.md explains both.
+# The chart in helm/ adds the services, TLS and logins. docs/operating/kubernetes.md explains both.
 apiVersion: v1
 kind: Service
 metadata:

@@ -46,8 +46,8 @@ def check(engine: Engine) -> None:
     rejected("status 401", get, "platform", 9021, "/")
     engine.stop("platform")
 
-    step("compose-secure.yaml, with the secrets that docs/containers.md makes")
-    blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/containers.md").read_text(), re.DOTALL)
+    step("compose-secure.yaml, with the secrets that docs/operating/containers.md makes")
+    blocks = re.findall(r"```sh\n(.*?)```", (ROOT / "docs/operating/containers.md").read_text(), re.DOTALL)
     (script,) = [block for block in blocks if "openssl req" in block]
     os.environ["SECRETS"] = run("sh", "-e", stdin=f'{script}printf %s "$SECRETS"')
     secrets = Path(os.environ["SECRETS"])

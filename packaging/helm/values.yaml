@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains the chart.
+# docs/operating/kubernetes.md explains the chart.
 
 # The start of each object's name. The default is the release's name.
 nameOverride: ""

@@ -1,4 +1,4 @@
-"""One node adopts the folder of a killed Apache Kafka and grows to three, as docs/cluster.md says.
+"""One node adopts the folder of a killed Apache Kafka and grows to three, as docs/operating/cluster.md says.
 
 Then the first node is killed, and each of the new ones must serve all that Kafka served.
 """

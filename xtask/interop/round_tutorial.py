@@ -1,4 +1,4 @@
-"""Runs the commands of docs/tutorial.md in their order, with other ports and folders.
+"""Runs the commands of docs/getting-started/tutorial.md in their order, with other ports and folders.
 
 A block of `text` is the output of the block before it. The page tells its reader to repeat such a block, and so does the round.
 HEADWATER_PLATFORM and HEADWATER_CLI name the programs.
@@ -69,7 +69,7 @@ def the_commands_of_the_page_give_its_output() -> None:
         postgres, s3 = (at_end.enter_context(Server(name)) for name in ["postgres", "s3"])
         places = {f"{FOLDER}/postgres": postgres.folder, f"{FOLDER}/s3": s3.folder, FOLDER: str(folder / "tutorial"),
                   "15432": str(postgres.port), "19000": str(s3.port)}
-        page = re.sub("|".join(places), lambda it: places[it[0]], (ROOT / "docs/tutorial.md").read_text())
+        page = re.sub("|".join(places), lambda it: places[it[0]], (ROOT / "docs/getting-started/tutorial.md").read_text())
         variables, (*work, (clean_up, _)) = environment(folder), steps(page)
         assert work[-1][1], "the page must end with DuckDB's answer"
         for commands, output in work:

@@ -9,7 +9,7 @@ use std::path::Path;
 const AFTER_HELP: &str = "\
 Settings have Kafka's names and are taken, the strongest first, from --set, from the environment
 (HEADWATER_LOG_DIRS is log.dirs), from the file, from --default, from the table in
-docs/configuration.md, which explains all of them.
+docs/reference/configuration.md, which explains all of them.
 
 Examples:
   headwater-broker

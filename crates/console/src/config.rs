@@ -85,7 +85,7 @@ pub(crate) struct Login<'a> {
 }
 
 impl ConsoleConfig {
-    /// Reads the settings of `docs/console.md`, and the files that they name. It logs a warning for each name that it
+    /// Reads the settings of `docs/services/console.md`, and the files that they name. It logs a warning for each name that it
     /// does not know.
     ///
     /// # Errors

@@ -97,5 +97,5 @@ struct Readme;
 
 /// The guide shows both clients; the producer is at hand for tests.
 #[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../../../docs/from-rdkafka.md")]
+#[doc = include_str!("../../../docs/migrating/from-rdkafka.md")]
 struct FromRdkafka;

@@ -27,7 +27,7 @@
 //! # Internals
 //!
 //! Successive images share their structure. `config/table/mod.rs` is the one table of all broker and topic
-//! settings, and `docs/configuration.md` is generated from it.
+//! settings, and `docs/reference/configuration.md` is generated from it.
 
 pub mod command;
 pub mod config;

@@ -58,5 +58,5 @@ pub use typed::{Installed, SchemaCodec};
 
 /// The examples of the manual are tests.
 #[cfg(all(doctest, feature = "avro"))]
-#[doc = include_str!("../../../docs/schemas-in-rust.md")]
+#[doc = include_str!("../../../docs/rust/schemas-in-rust.md")]
 struct Manual;

@@ -1,4 +1,4 @@
-//! A small order service under faults, as a user tests it. `docs/simulating-your-application.md` shows these parts; the last
+//! A small order service under faults, as a user tests it. `docs/rust/simulating-your-application.md` shows these parts; the last
 //! test keeps both the same.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
@@ -92,7 +92,8 @@ fn billing_bills_every_order() {
 
 #[test]
 fn the_page_shows_these_parts() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/simulating-your-application.md");
+    let page =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rust/simulating-your-application.md");
     let page = std::fs::read_to_string(page).unwrap();
     // The page lets the reader's test fail.
     let source =

@@ -82,5 +82,5 @@ pub mod core {
 
 /// The examples of the manual are tests.
 #[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../../../docs/streams.md")]
+#[doc = include_str!("../../../docs/rust/streams.md")]
 struct Manual;

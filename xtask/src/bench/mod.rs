@@ -1,5 +1,5 @@
 //! `cargo xtask bench`: what the same work costs ours and Apache Kafka, in one run, as the tables and plots of
-//! `docs/performance.md`.
+//! `docs/reference/performance.md`.
 //!
 //! Nothing about time is asserted anywhere: figures are for reading, on the machine they were
 //! taken on. The figure of a cell is the broker's own CPU time, which repeats on a busy machine far
@@ -24,7 +24,7 @@ use std::path::Path;
 const HELP: &str = "\
 cargo xtask bench [OPTIONS]
 
-  --write         puts the tables and plots into docs/performance.md
+  --write         puts the tables and plots into docs/reference/performance.md
   --nodes N       only clusters of N nodes (default: one node, then three)
   --cells A,B     cells of the comparison of CPU time (default: all)
   --pairs N       pairs a cell (default 3)

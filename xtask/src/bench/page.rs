@@ -1,4 +1,4 @@
-//! Puts tables and plots into `docs/performance.md`, each between the two comments that have its name.
+//! Puts tables and plots into `docs/reference/performance.md`, each between the two comments that have its name.
 
 use super::plot::Plot;
 use crate::commands;
@@ -13,7 +13,7 @@ pub struct Section {
 
 /// Replaces a section of the page, and its plot.
 pub fn write(Section { name, table, plot }: &Section) -> Result<()> {
-    let docs = commands::root()?.join("docs");
+    let docs = commands::root()?.join("docs/reference");
     let path = docs.join("performance.md");
     let picture = plot.as_ref().map(|plot| format!("![{}](plots/{name}.svg)\n\n", plot.title));
     let content = format!("{}{table}", picture.unwrap_or_default());
@@ -27,7 +27,7 @@ pub fn write(Section { name, table, plot }: &Section) -> Result<()> {
 
 fn replaced(page: &str, name: &str, content: &str) -> Result<String> {
     let (begin, end) = (format!("<!-- {name} -->\n"), format!("<!-- end of {name} -->"));
-    let missing = || format!("docs/performance.md has no place for {name}");
+    let missing = || format!("docs/reference/performance.md has no place for {name}");
     let (before, rest) = page.split_once(&begin).with_context(missing)?;
     let (_, behind) = rest.split_once(&end).with_context(missing)?;
     Ok(format!("{before}{begin}\n{content}\n{end}{behind}"))
@@ -47,7 +47,9 @@ mod tests {
 
     #[test]
     fn the_page_has_a_place_for_each_section() {
-        let page = std::fs::read_to_string(commands::root().unwrap().join("docs/performance.md"));
+        let page = std::fs::read_to_string(
+            commands::root().unwrap().join("docs/reference/performance.md"),
+        );
         for name in ["cpu-1", "cpu-3", "flight-1", "flight-3", "footprint"] {
             replaced(page.as_ref().unwrap(), name, "").unwrap();
         }

@@ -28,7 +28,7 @@ const PROGRAMS: [&str; 3] = ["headwater", "headwater-broker", "headwater-platfor
 /// Files of the checkout, and their paths in the archive.
 const COPIES: [(&str, &str); 6] = [
     ("CHANGELOG.md", "CHANGELOG.md"),
-    ("docs/installing.md", "INSTALL.md"),
+    ("docs/getting-started/installing.md", "INSTALL.md"),
     ("packaging/server.properties", "config/server.properties"),
     ("packaging/platform.env", "config/platform.env"),
     ("packaging/headwater-broker.service", "systemd/headwater-broker.service"),

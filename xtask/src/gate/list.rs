@@ -57,7 +57,7 @@ const IGNORED_TESTS: [(&str, &str, &[Input]); 16] = [
     ("MongoDB sink", "mongodb-sink", &[]),
     ("S3 sink", "s3-sink", &[]),
     ("search sink", "search-sink", &[]),
-    ("platform", "platform", &[Built("cli"), Files("docs/production.md")]),
+    ("platform", "platform", &[Built("cli"), Files("docs/operating/production.md")]),
     ("clients on Kafka", "client-tests", &[]),
     ("consumer on Kafka", "consumer", &[]),
     ("producer on Kafka", "producer", &[Files("crates/client/tests/fake/")]),
@@ -179,7 +179,7 @@ pub fn foreign() -> Result<Vec<Check>> {
 
     let mut packaging = Command::new(root.join("packaging/check/run.py"));
     packaging.arg(built.join("debug"));
-    let deployed = [Built("cli"), Files("packaging/"), Files("docs/containers.md")];
+    let deployed = [Built("cli"), Files("packaging/"), Files("docs/operating/containers.md")];
     checks.push(
         clients("packaging", prepared, packaging).reads(&[Built("platform")]).reads(&deployed),
     );
@@ -204,7 +204,9 @@ pub fn foreign() -> Result<Vec<Check>> {
             }
             "sql" | "rest" => check.reads(&PLATFORM).reads(&[Built(round.name), Built("registry")]),
             "connectors-under-fire" => check.reads(&PLATFORM).reads(&CONNECTORS),
-            "tutorial" => check.reads(&[Built("platform"), Files("docs/tutorial.md")]),
+            "tutorial" => {
+                check.reads(&[Built("platform"), Files("docs/getting-started/tutorial.md")])
+            }
             _ if interop::needs_platform(&round.program) => check.reads(&[Built("platform")]),
             _ => check,
         });
@@ -255,7 +257,7 @@ mod tests {
             assert!(always.contains(name), "{name}");
         }
         let costly = |path| selected(path).difference(&always).copied().collect::<Vec<_>>();
-        assert_eq!(costly("docs/tutorial.md"), ["tutorial"]);
+        assert_eq!(costly("docs/getting-started/tutorial.md"), ["tutorial"]);
         assert_eq!(costly("crates/log/tests/crash/main.rs"), ["crash"]);
         assert_eq!(
             costly("crates/connectors/s3-sink/src/ledger.rs"),

@@ -1,4 +1,4 @@
-//! Backs a platform up and restores it with the commands of docs/backup.md.
+//! Backs a platform up and restores it with the commands of docs/operating/backup.md.
 //!
 //! A connector reads a file whose line `n` gives the amount 2ⁿ to customer `n % 2`. So a sum shows each lost or doubled line.
 
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::process::Command;
 
-const PAGE: &str = include_str!("../../../../docs/backup.md");
+const PAGE: &str = include_str!("../../../../docs/operating/backup.md");
 const ID_MIN: i64 = 1_000_000;
 
 /// The open listener is a super user's. The timeouts outlast the stalls of a busy machine.

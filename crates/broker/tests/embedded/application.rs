@@ -1,4 +1,4 @@
-//! Tests as a user of the clients writes them. `docs/testing-your-application.md` shows them; the last
+//! Tests as a user of the clients writes them. `docs/rust/testing-your-application.md` shows them; the last
 //! test here compares.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "tests")]
@@ -131,7 +131,7 @@ async fn each_order_is_billed_once_although_the_service_is_killed() {
 
 #[test]
 fn the_page_shows_these_tests() {
-    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/testing-your-application.md");
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rust/testing-your-application.md");
     let page = std::fs::read_to_string(page).unwrap();
     let source = include_str!("application.rs");
     let blocks: Vec<_> = page.split("```rust\n").skip(1).collect();

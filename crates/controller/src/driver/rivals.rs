@@ -13,7 +13,7 @@ const LEADERLESS_TICKS_MAX: usize = 100;
 const JUMP: u64 = EPOCH_JUMP.unsigned_abs() as u64;
 
 const BOTH_WRITTEN: &str = "If clients have written to the recovered node, each side has records that the other \
-                            lacks: copy the log folders first (docs/recovery.md)";
+                            lacks: copy the log folders first (docs/operating/recovery.md)";
 
 /// The end of a metadata log.
 #[derive(Clone, Copy, Debug)]
@@ -96,7 +96,7 @@ impl Rivals {
             tracing::error!(
                 other_node = other.node.0,
                 "a recovered quorum and the former one both run, and this node goes on: stop the recovered nodes, \
-                 and keep all folders (docs/recovery.md)"
+                 and keep all folders (docs/operating/recovery.md)"
             );
         }
         None

@@ -62,7 +62,7 @@ built); *n/a* (accepted, checked and reported so that Kafka's files and tools wo
 nothing that it could steer). Setting one of the latter two gets a warning.
 ";
 
-/// The text of `docs/configuration.md`.
+/// The text of `docs/reference/configuration.md`.
 pub fn reference_markdown() -> String {
     let mut page = INTRODUCTION.to_owned();
     let table = ConfigTable::get();

@@ -136,7 +136,7 @@ impl Survey {
                 message: "the bootstrap servers belong to different clusters",
                 subjects: self.separate_clusters.clone(),
                 remedy: "correct the list of servers. If the nodes were meant to be one cluster, each may hold records \
-                    that the others lack: see \"A node is refused\" in docs/recovery.md".into(),
+                    that the others lack: see \"A node is refused\" in docs/operating/recovery.md".into(),
             },
             Finding {
                 severity: Severity::Critical,
@@ -152,7 +152,7 @@ impl Survey {
                 message: "the cluster cannot change its metadata",
                 subjects: texts(self.quorum.is_none().then_some("no active controller answers")),
                 remedy: "start the voters that are down. If most voters run, their logs and /readyz name the cause, such \
-                    as a disk that hangs. docs/recovery.md has all cases".into(),
+                    as a disk that hangs. docs/operating/recovery.md has all cases".into(),
             },
         ]
     }
@@ -364,7 +364,7 @@ impl Survey {
                 message: "producers that spend most of their time waiting for the disk to sync one request",
                 subjects: texts(self.waiting_producers.iter().map(waiting_producer)),
                 remedy: "set their max.in.flight.requests.per.connection=5 with enable.idempotence=true, or raise their \
-                    batch.size and linger.ms. A topic with durability=replicated waits for no disk: see docs/durability.md"
+                    batch.size and linger.ms. A topic with durability=replicated waits for no disk: see docs/concepts/durability.md"
                     .into(),
             },
         ]

@@ -25,7 +25,7 @@ const START_WAIT_MAX: Duration = Duration::from_secs(60);
 
 const AFTER_HELP: &str = "\
 Without a command all parts run in this process: the broker on 9092, the registry on 8081, the REST
-proxy on 8082, Connect on 8083, SQL on 8088 and the console on 9021. docs/platform.md explains the settings.
+proxy on 8082, Connect on 8083, SQL on 8088 and the console on 9021. docs/operating/platform.md explains the settings.
 
 Examples:
   headwater-platform --demo

@@ -28,19 +28,19 @@ use std::path::Path;
 
 const HEAD: &str = "# Connect's settings
 
-`cargo xtask codegen` writes this page from the tables that the worker reads. [Kafka Connect](connect.md) is the manual.
+`cargo xtask codegen` writes this page from the tables that the worker reads. [Kafka Connect](../services/connect.md) is the manual.
 A `*` in a name stands for any text. A refused setting may have only its default value.
 ";
 
 const PERMISSIONS_HEAD: &str = "# Permissions
 
-`cargo xtask codegen` writes this page from the tables that the services check. [Users and ACLs in the services](service-access.md) is the manual.
+`cargo xtask codegen` writes this page from the tables that the services check. [Users and ACLs in the services](../operating/service-access.md) is the manual.
 On a cluster with ACLs, a request that fits no row gets 404 or 405. The registry's paths below `/contexts/{context}` need the same as those without it.
 ";
 
 /// Set `HEADWATER_UPDATE_DOCS` to write the page instead of comparing it.
 fn is_fresh(name: &str, fresh: &str) -> std::io::Result<bool> {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs").join(name);
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference").join(name);
     if std::env::var_os("HEADWATER_UPDATE_DOCS").is_some() {
         std::fs::write(&page, fresh)?;
     }
@@ -59,7 +59,7 @@ fn the_reference_page_is_fresh_for_permissions() {
     ];
     let sections = sections.map(|(title, table)| format!("\n## {title}\n\n{table}")).concat();
     let is_fresh = is_fresh("permissions.md", &format!("{PERMISSIONS_HEAD}{sections}"));
-    assert!(is_fresh.unwrap(), "docs/permissions.md is stale: run `cargo xtask codegen`");
+    assert!(is_fresh.unwrap(), "docs/reference/permissions.md is stale: run `cargo xtask codegen`");
 }
 
 #[test]
@@ -77,5 +77,8 @@ fn the_reference_page_is_fresh_for_connect() {
         &SearchSink::default(),
     ]);
     let is_fresh = is_fresh("connect-settings.md", &format!("{HEAD}{sections}"));
-    assert!(is_fresh.unwrap(), "docs/connect-settings.md is stale: run `cargo xtask codegen`");
+    assert!(
+        is_fresh.unwrap(),
+        "docs/reference/connect-settings.md is stale: run `cargo xtask codegen`"
+    );
 }

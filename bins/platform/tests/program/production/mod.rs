@@ -1,4 +1,4 @@
-//! Follows `docs/production.md`, and then kills each node in turn under load.
+//! Follows `docs/operating/production.md`, and then kills each node in turn under load.
 
 #![cfg(target_os = "linux")]
 

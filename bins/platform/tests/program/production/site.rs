@@ -1,4 +1,4 @@
-//! Three nodes on this machine, set up by the blocks of `docs/production.md`. Each host becomes a loopback address.
+//! Three nodes on this machine, set up by the blocks of `docs/operating/production.md`. Each host becomes a loopback address.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-const PAGE: &str = include_str!("../../../../../docs/production.md");
+const PAGE: &str = include_str!("../../../../../docs/operating/production.md");
 pub const NODES: [usize; 3] = [1, 2, 3];
 /// Only a failing test waits for this long.
 const PATIENCE: Duration = Duration::from_secs(300);

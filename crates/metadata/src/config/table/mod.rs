@@ -2,7 +2,7 @@
 //!
 //! A row reads: type, name, default, check, importance, how it can change while running, how far
 //! Headwater honours it, and one line of doc. Everything else about configs is derived from here:
-//! validation, DescribeConfigs, warnings about a server file, and `docs/configuration.md`.
+//! validation, DescribeConfigs, warnings about a server file, and `docs/reference/configuration.md`.
 
 /// Declares the rows of one file.
 macro_rules! configs {

@@ -89,13 +89,16 @@ fn every_config_is_explained_in_one_line() {
 /// Set `HEADWATER_UPDATE_DOCS` to write the page instead of comparing it.
 #[test]
 fn the_reference_page_is_fresh() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/configuration.md");
     let fresh = reference_markdown();
     if std::env::var_os("HEADWATER_UPDATE_DOCS").is_some() {
         std::fs::write(&page, &fresh).unwrap();
     }
     // A published crate comes without the workspace's docs.
     if let Ok(text) = std::fs::read_to_string(&page) {
-        assert!(text == fresh, "docs/configuration.md is stale: run `cargo xtask codegen`");
+        assert!(
+            text == fresh,
+            "docs/reference/configuration.md is stale: run `cargo xtask codegen`"
+        );
     }
 }

@@ -62,7 +62,7 @@ impl Services {
                 kind: "services_unchecked",
                 message: "the services were not fully checked",
                 subjects: self.unchecked(),
-                remedy: "the check needs READ on these topics, and they must be small: see docs/monitoring.md"
+                remedy: "the check needs READ on these topics, and they must be small: see docs/operating/monitoring.md"
                     .into(),
             },
         ]

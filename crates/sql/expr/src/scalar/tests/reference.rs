@@ -24,10 +24,11 @@ fn the_reference_page_is_fresh() {
         let rest = rest.to_lowercase();
         fresh += &format!("\n## {first}{rest}\n\n| function | what it does |\n|---|---|\n{rows}");
     }
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/sql-functions.md");
+    let page =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../docs/reference/sql-functions.md");
     if std::env::var_os("HEADWATER_UPDATE_DOCS").is_some() {
         std::fs::write(&page, &fresh).unwrap();
     }
     let text = std::fs::read_to_string(&page).unwrap();
-    assert!(text == fresh, "docs/sql-functions.md is stale: run `cargo xtask codegen`");
+    assert!(text == fresh, "docs/reference/sql-functions.md is stale: run `cargo xtask codegen`");
 }

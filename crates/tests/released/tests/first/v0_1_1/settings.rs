@@ -61,7 +61,7 @@ fn connect_and_its_plugins_keep_their_classes_and_settings() {
         text.split('`').skip(1).step_by(2).map(str::to_owned).collect()
     };
     let (mut section, mut known) = ("", BTreeSet::new());
-    for line in include_str!("../../../../../../docs/connect-settings.md").lines() {
+    for line in include_str!("../../../../../../docs/reference/connect-settings.md").lines() {
         let mut names = quoted(line);
         if line.starts_with('#') {
             section = line.trim_start_matches(['#', ' ']);
