@@ -184,6 +184,16 @@ leaderless: number, };
 
 export type Named = { name: string, };
 
+export type Need = { operation: NeededOperation, resource: NeededResource,
+/**
+ * The cluster has none.
+ */
+name: string, };
+
+export type NeededOperation = "READ" | "WRITE" | "CREATE" | "DELETE" | "ALTER" | "DESCRIBE" | "DESCRIBE_CONFIGS" | "ALTER_CONFIGS";
+
+export type NeededResource = "cluster" | "topic" | "group" | "subject" | "connector";
+
 export type NewPassword = { name: string, password: string, };
 
 export type NewPayload = { "format": "text", text: string, } | { "format": "json", text: string, } | { "format": "hex", text: string, } | { "format": "schema", text: string, id: number, message: string | null, };
@@ -542,6 +552,7 @@ export type Changes = {
 
 export type Reads = {
   "about": { input: Nothing; output: About };
+  "permissions.check": { input: Array<Need>; output: Array<string | null> };
   "history.cluster": { input: Nothing; output: ClusterHistory };
   "flow": { input: FlowQuery; output: Flow };
   "topics.list": { input: Nothing; output: TopicList };

@@ -3,6 +3,8 @@ import { type ComponentChildren, type JSX, createContext } from "preact";
 import { useContext, useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { useAbout } from "../about";
 import { type Failed, failed, reload } from "../api";
+import { useDenial } from "../permissions";
+import type { Need } from "../types";
 import { Field } from "./fields";
 import { Code } from "./layout";
 import { Problem } from "./states";
@@ -14,19 +16,31 @@ interface ActionProps {
   /** The dialog's title, if the label does not say enough. */
   title?: string;
   tone?: "primary" | "danger";
+  /** The permissions that the action needs. Without one of them the button is disabled, and gives the reason. */
+  needs?: Need | Need[];
   /** A component that renders a `Form`. It exists only while the dialog is open, so each opening starts afresh. */
   children: ComponentChildren;
 }
 
 /** A button that opens a dialog. A console that is read-only shows none. */
-export function Action({ label, title = label, tone, children }: ActionProps): JSX.Element | null {
+export function Action({ label, title = label, tone, needs, children }: ActionProps): JSX.Element | null {
   const [isOpen, setOpen] = useState(false);
   if (useAbout().is_read_only) return null;
   return (
     <>
-      <button type="button" class={tone} onClick={() => setOpen(true)}>{label}</button>
+      <Guarded {...{ label, tone, needs }} run={() => setOpen(true)} />
       {isOpen && <Dialog title={title} closed={() => setOpen(false)}>{children}</Dialog>}
     </>
+  );
+}
+
+/** A button that needs permissions. Without them it keeps its focus, so that a click, a tap or a key shows the reason. */
+export function Guarded({ label, tone, needs, run }: Pick<ActionProps, "label" | "tone" | "needs"> & { run: () => void }): JSX.Element {
+  const denial = useDenial(needs);
+  return (
+    <button type="button" class={denial ? undefined : tone} aria-disabled={denial ? true : undefined} title={denial ?? undefined} onClick={denial ? () => announce(denial) : run}>
+      {label}
+    </button>
   );
 }
 
@@ -49,18 +63,21 @@ interface FormProps {
   /** The name that the user must type first. */
   confirm?: string;
   disabled?: boolean;
+  /** The permissions that depend on the form's fields, such as those on a topic that the user chooses. */
+  needs?: Need | Need[];
   /** Makes the change, and gives a sentence that tells of it. */
   run: () => Promise<string>;
   children?: ComponentChildren;
 }
 
-export function Form({ submit, command, confirm, disabled, run, children }: FormProps): JSX.Element {
+export function Form({ submit, command, confirm, disabled, needs, run, children }: FormProps): JSX.Element {
   const close = useContext(Close);
   const [typed, setTyped] = useState("");
   const [isBusy, setBusy] = useState(false);
   const [error, setError] = useState<Failed>();
   const form = useRef<HTMLFormElement>(null);
-  const isReady = !isBusy && !disabled && (confirm === undefined || typed === confirm);
+  const denial = useDenial(needs);
+  const isReady = !isBusy && !disabled && !denial && (confirm === undefined || typed === confirm);
   const send = async (event: Event): Promise<void> => {
     event.preventDefault();
     if (!isReady) return;
@@ -85,6 +102,7 @@ export function Form({ submit, command, confirm, disabled, run, children }: Form
         <small class="muted">The same on the command line, with your settings for this cluster</small>
         <Code text={command} />
       </div>
+      {denial && <div class="notice warn" role="status">{denial}</div>}
       {error && <Problem error={error} />}
       <div class="row end">
         <button type="button" onClick={close}>Cancel</button>
