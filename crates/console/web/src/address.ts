@@ -1,8 +1,17 @@
 // The address holds the whole state of a view: its path, and its parameters.
 import { useLayoutEffect, useState } from "preact/hooks";
 
+/** The start of each path: empty, or the console's sub-path and the cluster. The server writes it into the page. */
+const PREFIX = document.documentElement.dataset.prefix ?? "";
+
 /** A path from names: `link("topics", name, "records")`. */
-export const link = (...names: (string | number)[]): string => "/" + names.map(encodeURIComponent).join("/");
+export const link = (...names: (string | number)[]): string => `${PREFIX}/${names.map(encodeURIComponent).join("/")}`;
+
+/** The path of a call to the server: `apiUrl("records/download")`. */
+export const apiUrl = (name: string): string => `${PREFIX}/api/${name}`;
+
+/** A key of the browser's storage that no other cluster or console on this host uses. */
+export const storageKey = (name: string): string => (PREFIX ? `${PREFIX}/${name}` : name);
 
 export function go(address: string, replace = false): void {
   history[replace ? "replaceState" : "pushState"](null, "", address);
@@ -22,7 +31,7 @@ function useAddress(): Location {
 
 /** The names in the path. */
 export function usePath(): string[] {
-  const names = useAddress().pathname.split("/").filter(Boolean);
+  const names = useAddress().pathname.slice(PREFIX.length).split("/").filter(Boolean);
   try {
     return names.map(decodeURIComponent);
   } catch {

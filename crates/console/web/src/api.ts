@@ -1,5 +1,6 @@
 // The calls to the console's server. types.ts, which Rust generates, names them.
 import { useEffect, useState } from "preact/hooks";
+import { apiUrl } from "./address";
 import type { Changes, Failure, Reads, Streams } from "./types";
 
 /** A call has failed. The status is 0 if no answer came. */
@@ -21,7 +22,7 @@ const away = (): Failed => new Failed("The console's server does not answer.", "
 async function post(name: string, input: unknown, signal?: AbortSignal): Promise<Response> {
   const headers = { "content-type": "application/json" };
   const request = { method: "POST", headers, body: JSON.stringify(input), signal };
-  const response = await fetch(`/api/${name}`, request).catch(() => Promise.reject(away()));
+  const response = await fetch(apiUrl(name), request).catch(() => Promise.reject(away()));
   if (response.ok) return response;
   if (response.status === 401 && name !== "about") dispatchEvent(new Event("login"));
   const general: Failure = { message: `The server answered with status ${response.status}.`, remedy: null };

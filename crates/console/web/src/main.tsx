@@ -2,7 +2,7 @@
 import { type JSX, render } from "preact";
 import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
 import { AboutContext } from "./about";
-import { followLink, usePath } from "./address";
+import { followLink, link, usePath } from "./address";
 import { Failed, call, reload, useRead } from "./api";
 import logo from "./logo.svg";
 import { Login } from "./pages/login";
@@ -43,13 +43,13 @@ function Frame({ about }: { about: About }): JSX.Element {
       <a class="skip" href="#main">Skip to the content</a>
       <aside class={isOpen ? "open" : ""}>
         <div class="brand">
-          <a href="/"><img src={logo} alt="" />Headwater</a>
+          <a href={link()}><img src={logo} alt="" />Headwater</a>
           <button type="button" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>Menu</button>
         </div>
         <nav aria-label="Main">
           {SECTIONS.map((sections, index) => (
             <div key={index}>
-              {sections.map((it) => <a key={it.name} href={`/${it.name}`} aria-current={it.name === name && "page"}>{it.title}</a>)}
+              {sections.map((it) => <a key={it.name} href={link(it.name)} aria-current={it.name === name && "page"}>{it.title}</a>)}
             </div>
           ))}
         </nav>
@@ -77,7 +77,7 @@ function Content({ name, path }: { name: string; path: string[] }): JSX.Element 
   if (section) return <section.View path={path} />;
   return (
     <Page title="Not found">
-      <Empty title="The console has no page at this address">Go to the <a href="/">overview</a>.</Empty>
+      <Empty title="The console has no page at this address">Go to the <a href={link()}>overview</a>.</Empty>
     </Page>
   );
 }

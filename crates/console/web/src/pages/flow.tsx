@@ -1,6 +1,6 @@
 // The map of the flow, as a page and as a card of the overview.
 import type { JSX } from "preact";
-import { useParam } from "../address";
+import { link, useParam } from "../address";
 import { useRead } from "../api";
 import { Card, Page } from "../ui/layout";
 import { lazy } from "../ui/lazy";
@@ -31,7 +31,7 @@ export function FlowPage(): JSX.Element {
               <Empty title="Nothing on the map has this name">Change or clear the search. A topic appears once something known reads or writes it.</Empty>
             ) : (
               <Empty title="Nothing flows yet">
-                Create a <a href="/connectors">connector</a> or a <a href="/sql">query</a>, or read a <a href="/topics">topic</a> in a group.
+                Create a <a href={link("connectors")}>connector</a> or a <a href={link("sql")}>query</a>, or read a <a href={link("topics")}>topic</a> in a group.
               </Empty>
             )}
             <p class="muted">Rates are records a second, and include the markers of transactions. Kafka does not tell who writes a topic, so producers and the outputs of applications have no arrow.</p>
@@ -45,5 +45,5 @@ export function FlowPage(): JSX.Element {
 export function FlowCard(): JSX.Element | null {
   const { data } = useRead("flow", { search: "" }, EVERY_MS);
   if (!data?.edges.length || data.nodes.length > CARD_NODES_MAX) return null;
-  return <Card title="Flow" actions={<a href="/flow">Open the map</a>}><Graph flow={data} /></Card>;
+  return <Card title="Flow" actions={<a href={link("flow")}>Open the map</a>}><Graph flow={data} /></Card>;
 }

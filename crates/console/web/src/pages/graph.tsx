@@ -24,7 +24,7 @@ interface Point {
 }
 
 function address({ kind, name, table }: FlowNode): string {
-  const sql = (text: string): string => `/sql?${new URLSearchParams({ text })}`;
+  const sql = (text: string): string => `${link("sql")}?${new URLSearchParams({ text })}`;
   if (table) return sql(`SELECT * FROM \`${table.replaceAll("`", "``")}\` EMIT CHANGES;`);
   if (kind === "query") return sql(`EXPLAIN ${name};`);
   return link(kind === "topic" ? "topics" : kind === "source" || kind === "sink" ? "connectors" : "groups", name);

@@ -110,9 +110,9 @@ function Broker({ id }: { id: string }): JSX.Element {
   const brokers = useBrokers();
   const broker = brokers.data?.find((it) => String(it.id) === id);
   return (
-    <Page title={`Broker ${id}`} within={["Brokers", "/brokers"]} actions={broker && <DrainAction broker={broker.id} />}>
+    <Page title={`Broker ${id}`} within={["Brokers", link("brokers")]} actions={broker && <DrainAction broker={broker.id} />}>
       <Loaded of={brokers}>
-        {() => (broker ? <Details broker={broker} /> : <Empty title={`The cluster has no broker ${id}`}>See the list of <a href="/brokers">brokers</a>.</Empty>)}
+        {() => (broker ? <Details broker={broker} /> : <Empty title={`The cluster has no broker ${id}`}>See the list of <a href={link("brokers")}>brokers</a>.</Empty>)}
       </Loaded>
     </Page>
   );

@@ -75,7 +75,7 @@ function Running(): JSX.Element {
         {({ busiest, behind }) => (
           <div class="columns">
             <Ranking title="Busiest topics" section="topics" rows={busiest} format={rate}>
-              <Empty title="No topics yet">Create one on the page of the <a href="/topics">topics</a>.</Empty>
+              <Empty title="No topics yet">Create one on the page of the <a href={link("topics")}>topics</a>.</Empty>
             </Ranking>
             <Ranking title="Groups most behind" section="groups" rows={behind} format={count}>
               <Empty title="No group has read anything">A group appears here when it commits its first offset.</Empty>
@@ -135,7 +135,7 @@ function Nodes({ brokers }: { brokers: Reading<BrokerRow[]> }): JSX.Element {
     );
   };
   return (
-    <Card title="Brokers" actions={<a href="/brokers">All brokers</a>}>
+    <Card title="Brokers" actions={<a href={link("brokers")}>All brokers</a>}>
       <Loaded of={brokers}>
         {(rows) => <ul class="nodes">{rows.toSorted((a, b) => +(b.state === "down") - +(a.state === "down")).slice(0, BROKERS_SHOWN).map(node)}</ul>}
       </Loaded>

@@ -24,7 +24,7 @@ const stateOf = (task: ConnectorPart): string => (task.state === "RUNNING" && ta
 export function Connector({ name }: { name: string }): JSX.Element {
   const connector = useRead("connectors.describe", { name }, REFRESH_MS);
   return (
-    <Page title={name} within={["Connectors", "/connectors"]} actions={connector.data && <Actions name={name} of={connector.data} />}>
+    <Page title={name} within={["Connectors", link("connectors")]} actions={connector.data && <Actions name={name} of={connector.data} />}>
       <Loaded of={connector}>{(it) => <Details name={name} of={it} />}</Loaded>
     </Page>
   );
@@ -106,7 +106,7 @@ interface ControlProps {
 function Control({ name, verb, words, submit, done, text }: ControlProps): JSX.Element {
   const run = async (): Promise<string> => {
     await call("connectors.control", { name, verb });
-    if (verb === "delete") go("/connectors");
+    if (verb === "delete") go(link("connectors"));
     return done;
   };
   return (

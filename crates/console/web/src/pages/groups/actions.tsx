@@ -1,7 +1,7 @@
 // The dialogs that reset offsets, delete them, and delete a group.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
-import { go } from "../../address";
+import { go, link } from "../../address";
 import { call, useRead } from "../../api";
 import { command, counted } from "../../format";
 import type { GroupDetails, ResetRow, ResetTarget } from "../../types";
@@ -93,7 +93,7 @@ export function Reset({ name, group }: Props): JSX.Element {
 export function Delete({ name, group }: Props): JSX.Element {
   const run = async (): Promise<string> => {
     await call("groups.delete", { name });
-    go("/groups");
+    go(link("groups"));
     return `Deleted group ${name}.`;
   };
   return (

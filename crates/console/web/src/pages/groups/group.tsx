@@ -57,7 +57,7 @@ export function Group({ name, tab = "offsets" }: { name: string; tab?: string })
     </>
   );
   return (
-    <Page title={name} within={["Groups", "/groups"]} actions={actions}>
+    <Page title={name} within={["Groups", link("groups")]} actions={actions}>
       <Loaded of={group}>{(group) => <Details {...{ name, tab, group }} />}</Loaded>
     </Page>
   );

@@ -1,5 +1,5 @@
 // The question that the address holds, and the addresses of records and downloads.
-import { go, link, useParam } from "../../address";
+import { apiUrl, go, link, useParam } from "../../address";
 import type { RecordFormat, RecordQuery, RecordStart } from "../../types";
 
 export const STARTS = [["newest", "Newest"], ["oldest", "Oldest"], ["offset", "From an offset"], ["time", "From a time"], ["live", "Live"]] as const;
@@ -50,4 +50,4 @@ export function queryOfRecord(query: RecordQuery, record: string): RecordQuery {
 }
 
 export const download = (query: RecordQuery, kind: "jsonl" | "csv" | "key" | "value"): string =>
-  `/api/records/download?${new URLSearchParams({ kind, query: JSON.stringify(query) })}`;
+  `${apiUrl("records/download")}?${new URLSearchParams({ kind, query: JSON.stringify(query) })}`;

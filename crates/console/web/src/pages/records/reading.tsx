@@ -88,7 +88,7 @@ export function Paged({ query, addressOf, retry, turn }: Props & { turn: (cursor
         </Bar>
       )}
       <Offline topic={query.topic} partitions={offline} />
-      {page?.is_held_back && <div class="notice"><span>A <a href="/transactions">transaction</a> is open, and hides the newest records. To see them, clear “Committed records only” under Options.</span></div>}
+      {page?.is_held_back && <div class="notice"><span>A <a href={link("transactions")}>transaction</a> is open, and hides the newest records. To see them, clear “Committed records only” under Options.</span></div>}
       {page && <Doubts tally={page.tally} rows={rows} />}
       {rows.length > 0 && <Rows rows={rows} addressOf={addressOf} />}
       {rows.length === 0 && phase === "running" && <div class="loading">{query.filter ? "Searching…" : "Loading…"}</div>}

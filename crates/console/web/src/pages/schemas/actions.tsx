@@ -110,7 +110,7 @@ export function Delete({ subject }: { subject: string }): JSX.Element {
   const urls = isPermanent ? [url, `${url}?permanent=true`] : [url];
   const run = async (): Promise<string> => {
     await call("schemas.delete", { subject, is_permanent: isPermanent });
-    go("/schemas");
+    go(link("schemas"));
     return `Deleted the subject ${subject}.`;
   };
   return (

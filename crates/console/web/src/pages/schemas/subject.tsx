@@ -31,7 +31,7 @@ export function Subject({ name }: { name: string }): JSX.Element {
     </>
   );
   return (
-    <Page title={name} within={["Schemas", "/schemas"]} actions={actions}>
+    <Page title={name} within={["Schemas", link("schemas")]} actions={actions}>
       <Loaded of={subject}>
         {(subject) => (
           <>

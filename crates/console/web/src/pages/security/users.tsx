@@ -1,6 +1,7 @@
 // The users with SCRAM passwords. The equal command reads the password from standard input, so it never shows it.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
+import { link } from "../../address";
 import { call, useRead } from "../../api";
 import { command } from "../../format";
 import { Action, Form } from "../../ui/action";
@@ -25,7 +26,7 @@ export function Users(): JSX.Element {
           columns={[
             { title: "User", value: (it) => it.name },
             { title: "Mechanisms", cell: (it) => <div class="row">{it.mechanisms.map((name) => <Badge key={name}>{name}</Badge>)}</div> },
-            { title: "Rights", cell: (it) => <a href={`/security/acls?${new URLSearchParams({ "ACLs.search": `User:${it.name}` })}`}>ACLs</a> },
+            { title: "Rights", cell: (it) => <a href={`${link("security", "acls")}?${new URLSearchParams({ "ACLs.search": `User:${it.name}` })}`}>ACLs</a> },
             {
               title: "Actions",
               numeric: true,

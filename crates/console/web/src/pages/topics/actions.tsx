@@ -82,7 +82,7 @@ export function Delete({ topic: { name, records } }: { topic: TopicRow }): JSX.E
   const active = useRead("topics.readers", { name }).data?.filter((it) => it.members > 0) ?? [];
   const run = async (): Promise<string> => {
     await call("topics.delete", { name });
-    go("/topics");
+    go(link("topics"));
     return `Deleted topic ${name}.`;
   };
   return (

@@ -34,7 +34,7 @@ export function Topic({ name, tab = "records" }: { name: string; tab?: string })
     </>
   );
   return (
-    <Page title={name} within={["Topics", "/topics"]} actions={actions}>
+    <Page title={name} within={["Topics", link("topics")]} actions={actions}>
       <Loaded of={topic}>
         {(it) => (
           <>
