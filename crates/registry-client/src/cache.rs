@@ -1,38 +1,48 @@
 //! A map with a bound, for schemas and everything that is derived from them.
+//!
+//! Each context of a registry counts ids from 1, so an id alone names no schema. Each entry has a scope for that reason:
+//! a subject, or the topic that gives the subject.
 
 use parking_lot::RwLock;
-use std::borrow::Borrow;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A full cache drops its oldest entry.
 pub struct Cache<K, V> {
     entries_max: usize,
-    /// The entries, and their keys from the oldest on.
-    held: RwLock<(BTreeMap<K, V>, VecDeque<K>)>,
+    held: RwLock<Held<K, V>>,
+}
+
+struct Held<K, V> {
+    scopes: BTreeMap<String, BTreeMap<K, V>>,
+    /// All entries, from the oldest on.
+    order: VecDeque<(String, K)>,
 }
 
 impl<K: Ord + Clone, V: Clone> Cache<K, V> {
     pub fn new(entries_max: usize) -> Self {
-        Self { entries_max, held: RwLock::default() }
+        let held = Held { scopes: BTreeMap::new(), order: VecDeque::new() };
+        Self { entries_max, held: RwLock::new(held) }
     }
 
-    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<V>
-    where
-        K: Borrow<Q>,
-    {
-        self.held.read().0.get(key).cloned()
+    pub fn get(&self, scope: &str, key: &K) -> Option<V> {
+        self.held.read().scopes.get(scope)?.get(key).cloned()
     }
 
     /// Keeps the value, and gives it back.
-    pub fn keep(&self, key: K, value: V) -> V {
-        let (entries, order) = &mut *self.held.write();
+    pub fn keep(&self, scope: &str, key: K, value: V) -> V {
+        let Held { scopes, order } = &mut *self.held.write();
+        let entries = scopes.entry(scope.to_owned()).or_default();
         if entries.insert(key.clone(), value.clone()).is_none() {
-            order.push_back(key);
+            order.push_back((scope.to_owned(), key));
         }
         if order.len() > self.entries_max
-            && let Some(oldest) = order.pop_front()
+            && let Some((scope, oldest)) = order.pop_front()
+            && let Some(entries) = scopes.get_mut(&scope)
         {
             entries.remove(&oldest);
+            if entries.is_empty() {
+                scopes.remove(&scope);
+            }
         }
         value
     }
@@ -43,11 +53,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_cache_drops_its_oldest_entry() {
+    fn a_full_cache_drops_its_oldest_entry_and_its_empty_scope() {
         let cache = Cache::new(2);
-        for key in [1, 2, 2, 3] {
-            cache.keep(key, key * 10);
+        for (scope, value) in [("a", 10), ("b", 20), ("b", 21), ("c", 30)] {
+            cache.keep(scope, 1, value);
         }
-        assert_eq!([1, 2, 3].map(|key| cache.get(&key)), [None, Some(20), Some(30)]);
+        assert_eq!(["a", "b", "c"].map(|scope| cache.get(scope, &1)), [None, Some(21), Some(30)]);
+        assert_eq!(cache.held.read().scopes.len(), 2);
     }
 }

@@ -6,7 +6,7 @@ use crate::model::{Config, Definition, Deleted, Deletion, Mode, Registered, Verd
 use headwater_schemas::SchemaType;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
@@ -66,12 +66,12 @@ impl RegistryClient {
         self.by_id_in("", id).await
     }
 
-    /// `context` is `:.NAME:`, or empty.
-    pub(crate) async fn by_id_in(&self, context: &str, id: i32) -> Outcome<Definition> {
-        match context {
-            "" => self.get(&format!("/schemas/ids/{id}")).await,
-            _ => self.get(&format!("/schemas/ids/{id}?subject={}", encoded(context))).await,
-        }
+    /// The schema with this id in the context of `subject`, which may also be a context `:.NAME:`.
+    ///
+    /// For a subject without a context, the registry takes the context in which a subject of that name has the id. If
+    /// there is none, it takes the default context.
+    pub async fn by_id_in(&self, subject: &str, id: i32) -> Outcome<Definition> {
+        self.get(&id_path(subject, id)).await
     }
 
     /// The schema with this GUID.
@@ -79,14 +79,23 @@ impl RegistryClient {
         self.get(&format!("/schemas/guids/{}", encoded(guid))).await
     }
 
-    /// The subjects that have a version with this id, in alphabetical order.
-    pub async fn subjects_of(&self, id: i32, deleted: Deleted) -> Outcome<Vec<String>> {
+    /// The subjects that have a version with this id, in alphabetical order. `subject` chooses the context, as in
+    /// [`by_id_in`](Self::by_id_in).
+    pub async fn subjects_of(
+        &self,
+        subject: &str,
+        id: i32,
+        deleted: Deleted,
+    ) -> Outcome<Vec<String>> {
         #[derive(Deserialize)]
         struct Holder {
             subject: String,
         }
         // Karapace has this call, and may lack `/schemas/ids/ID/subjects`.
-        let path = format!("/schemas/ids/{id}/versions{}", query(deleted));
+        let mut path = format!("/schemas/ids/{id}/versions{}", query(deleted));
+        if !subject.is_empty() {
+            path = format!("{path}&subject={}", encoded(subject));
+        }
         let holders: Vec<Holder> = self.get(&path).await?;
         let subjects: BTreeSet<_> = holders.into_iter().map(|holder| holder.subject).collect();
         Ok(subjects.into_iter().collect())
@@ -113,8 +122,16 @@ impl RegistryClient {
 
     /// Makes the schema the subject's next version, unless the subject has it. Returns its id.
     pub async fn register(&self, subject: &str, schema: &Definition) -> Outcome<i32> {
+        self.post_version(subject, schema).await.map(|Id { id }| id)
+    }
+
+    pub(crate) async fn post_version<T: DeserializeOwned>(
+        &self,
+        subject: &str,
+        schema: &Definition,
+    ) -> Outcome<T> {
         let path = format!("/subjects/{}/versions?{}", encoded(subject), self.normalize());
-        self.call("POST", &path, Some(body(schema))).await.map(|Id { id }| id)
+        self.call("POST", &path, Some(body(schema))).await
     }
 
     /// Registers a version with its own id and number. The subject must be in [`Mode::Import`].
@@ -251,9 +268,16 @@ fn body(schema: &Definition) -> Value {
     body
 }
 
-fn encoded(name: &str) -> String {
+pub(crate) fn id_path(subject: &str, id: i32) -> String {
+    match subject {
+        "" => format!("/schemas/ids/{id}"),
+        _ => format!("/schemas/ids/{id}?subject={}", encoded(subject)),
+    }
+}
+
+pub(crate) fn encoded(name: &str) -> String {
     match name {
-        // A proxy would take these for folders.
+        // A proxy would take these for directories.
         "." | ".." => name.replace('.', "%2E"),
         _ => utf8_percent_encode(name, ENCODED).to_string(),
     }
@@ -263,7 +287,7 @@ fn query(deleted: Deleted) -> String {
     format!("?deleted={}", deleted == Deleted::Included)
 }
 
-fn scoped(resource: &str, subject: Option<&str>) -> String {
+pub(crate) fn scoped(resource: &str, subject: Option<&str>) -> String {
     subject.map_or_else(
         || format!("/{resource}"),
         |subject| format!("/{resource}/{}", encoded(subject)),

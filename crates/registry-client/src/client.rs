@@ -5,12 +5,13 @@
 use crate::cache::Cache;
 use crate::error::RegistryError;
 use crate::limits::{ANSWER_BYTES_MAX, MESSAGE_CHARS_MAX};
+use crate::resolve::Resolved;
+use crate::rules::KnownConfig;
 use crate::settings::{self, Settings};
 use headwater_client::ConfigError;
 use headwater_client::http::{Call, Response, ServiceClient};
 use headwater_client::internal::ExponentialBackoff;
 use headwater_formats::framing::SchemaId;
-use headwater_schemas::ParsedSchema;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -27,7 +28,12 @@ pub struct RegistryClient(pub(crate) Arc<Shared>);
 
 pub(crate) struct Shared {
     pub settings: Settings,
-    pub schemas: Cache<SchemaId, ParsedSchema>,
+    /// By the subject of the lookup. Entries do not expire, so a known id works while the registry is down.
+    pub schemas: Cache<SchemaId, Arc<Resolved>>,
+    /// By subject.
+    pub configs: Cache<(), KnownConfig>,
+    /// The names of the rules that the log has a warning about, by subject.
+    pub reported: Cache<String, ()>,
 }
 
 impl RegistryClient {
@@ -67,7 +73,9 @@ impl RegistryClient {
     }
 
     fn of(settings: Settings) -> Self {
-        Self(Arc::new(Shared { schemas: Cache::new(settings.cached_max), settings }))
+        let most = settings.cached_max;
+        let (schemas, configs, reported) = (Cache::new(most), Cache::new(most), Cache::new(most));
+        Self(Arc::new(Shared { settings, schemas, configs, reported }))
     }
 
     /// Whether [`from_properties`](Self::from_properties) reads a setting of this name.

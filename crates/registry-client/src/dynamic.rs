@@ -3,11 +3,12 @@
 use crate::cache::Cache;
 use crate::client::RegistryClient;
 use crate::error::RegistryError;
-use crate::model::{Definition, Deleted, Version};
-use crate::settings::WriterSchema;
+use crate::model::{Definition, Registered};
+use crate::settings::{SubjectStrategy, WriterSchema};
 use bytes::Bytes;
 use headwater_client::typed::Part;
 use headwater_formats::framing::{self, BodyForm, SchemaId};
+use headwater_formats::internal::JsonStyle;
 use headwater_formats::{Codec, FormatError, Schema, Value};
 use headwater_schemas::{ParsedSchema, SchemaType};
 use std::sync::Arc;
@@ -21,19 +22,31 @@ const UNKNOWN_FOR: Duration = Duration::from_secs(5);
 pub struct RecordReader {
     registry: RegistryClient,
     part: Part,
+    subjects: SubjectStrategy,
+    remembers_unknown: bool,
+    /// The three caches are by topic.
+    schemas: Cache<SchemaId, Arc<Found>>,
     codecs: Cache<(SchemaId, Vec<u32>), Arc<Codec>>,
     unknown: Cache<SchemaId, (Instant, RegistryError)>,
+}
+
+#[derive(Debug)]
+struct Found {
+    subject: String,
+    schema: ParsedSchema,
 }
 
 /// A key or a value together with its schema.
 #[derive(Clone, Debug)]
 pub struct Framed {
     id: SchemaId,
+    found: Arc<Found>,
     codec: Arc<Codec>,
     body: Bytes,
 }
 
 /// The schema's id, the bytes that follow it, and the payload if the id stands in a header.
+#[derive(Clone)]
 pub(crate) struct Frame {
     pub id: SchemaId,
     rest: Bytes,
@@ -48,6 +61,19 @@ impl Frame {
         };
         let (id, rest) = framing::read(&front).map_err(RegistryError::record)?;
         Ok(Self { id, rest, payload })
+    }
+
+    pub fn of(id: SchemaId, rest: Bytes) -> Self {
+        Self { id, rest, payload: None }
+    }
+
+    /// The full name of the Avro record or the Protobuf message.
+    pub fn record_name(&self, schema: &ParsedSchema) -> Option<String> {
+        let message = || {
+            let (indexes, _) = self.clone().split(schema).ok().filter(|it| !it.0.is_empty())?;
+            Codec::with_indexes(schema, &indexes).ok()?.schema().name().map(str::to_owned)
+        };
+        message().or_else(|| schema.name())
     }
 
     /// Protobuf's message indexes, and the body.
@@ -97,53 +123,105 @@ impl RecordReader {
         Self {
             registry: registry.clone(),
             part,
+            subjects: registry.0.settings.subjects(part),
+            remembers_unknown: part == Part::Key,
+            schemas: Cache::new(most),
             codecs: Cache::new(most),
             unknown: Cache::new(most),
         }
     }
 
-    /// The name of the record's header that [`open`](Self::open) takes.
+    /// Chooses how subjects are named. The default comes from the properties of the [`RegistryClient`].
+    #[must_use]
+    pub fn subjects(self, strategy: SubjectStrategy) -> Self {
+        let remembers_unknown = self.remembers_unknown;
+        Self { subjects: strategy, remembers_unknown, ..Self::new(&self.registry, self.part) }
+    }
+
+    /// Remembers unknown ids for a few seconds, as a reader of keys does. This is for values that may only look framed.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn guessing(self) -> Self {
+        Self { remembers_unknown: true, ..self }
+    }
+
+    /// The name of the record's header that [`open_in`](Self::open_in) takes.
     pub fn header(&self) -> &'static str {
         header_of(self.part)
     }
 
-    /// Finds the schema of a payload. It gives `None` if neither the payload nor the header has Confluent's framing.
+    /// As [`open_in`](Self::open_in) without a topic. It finds ids only in the context of the registry's URL.
     ///
     /// # Errors
-    /// The record names a schema that does not exist ([`RegistryError::is_bad_record`]), or the registry has failed.
+    /// As [`open_in`](Self::open_in).
     pub async fn open(
         &self,
         payload: Bytes,
         header: Option<&[u8]>,
     ) -> Result<Option<Framed>, RegistryError> {
-        let Ok(frame) = Frame::read(payload, header) else { return Ok(None) };
-        let (id, schema) = (frame.id, self.schema(frame.id).await?);
-        let (indexes, body) = frame.split(&schema)?;
-        let key = (id, indexes);
-        let codec = match (self.codecs.get(&key), key.1.as_slice()) {
-            (Some(codec), _) => codec,
-            (None, []) => {
-                self.codecs.keep(key, Codec::new(&schema).map_err(RegistryError::schema)?.into())
-            }
-            (None, indexes) => {
-                let codec = Codec::with_indexes(&schema, indexes).map_err(RegistryError::record)?;
-                self.codecs.keep(key, codec.into())
-            }
-        };
-        Ok(Some(Framed { id, codec, body: BodyForm::of(&schema).for_codec(body) }))
+        self.open_in("", payload, header).await
     }
 
-    async fn schema(&self, id: SchemaId) -> Result<ParsedSchema, RegistryError> {
+    /// Finds the schema of a payload from `topic`, in the context of the topic's subject.
+    ///
+    /// It gives `None` if neither the payload nor the header has Confluent's framing.
+    ///
+    /// # Errors
+    /// The record names a schema that does not exist ([`RegistryError::is_bad_record`]), it is encrypted as a whole
+    /// ([`RegistryError::Rule`]), or the registry has failed.
+    pub async fn open_in(
+        &self,
+        topic: &str,
+        payload: Bytes,
+        header: Option<&[u8]>,
+    ) -> Result<Option<Framed>, RegistryError> {
+        let Ok(frame) = Frame::read(payload, header) else { return Ok(None) };
+        let id = frame.id;
+        let found = match self.schemas.get(topic, &id) {
+            Some(found) => found,
+            // The box keeps the future of each record small.
+            None => Box::pin(self.find(topic, &frame)).await?,
+        };
+        let schema = &found.schema;
+        let (indexes, body) = frame.split(schema)?;
+        let key = (id, indexes);
+        let codec = match self.codecs.get(topic, &key) {
+            Some(codec) => codec,
+            None => {
+                let codec = match key.1.as_slice() {
+                    [] => Codec::new(schema).map_err(RegistryError::schema)?,
+                    indexes => {
+                        Codec::with_indexes(schema, indexes).map_err(RegistryError::record)?
+                    }
+                };
+                self.codecs.keep(topic, key, codec.into())
+            }
+        };
+        let body = BodyForm::of(schema).for_codec(body);
+        Ok(Some(Framed { id, found, codec, body }))
+    }
+
+    async fn find(&self, topic: &str, frame: &Frame) -> Result<Arc<Found>, RegistryError> {
+        let (registry, id) = (&self.registry, frame.id);
         if let Some((_, error)) =
-            self.unknown.get(&id).filter(|(since, _)| since.elapsed() < UNKNOWN_FOR)
+            self.unknown.get(topic, &id).filter(|(since, _)| since.elapsed() < UNKNOWN_FOR)
         {
             return Err(error);
         }
-        match self.registry.schema(id).await {
-            Err(error) if error.is_bad_record() && self.part == Part::Key => {
-                Err(self.unknown.keep(id, (Instant::now(), error)).1)
+        let lookup = async {
+            let subject = match topic {
+                "" => String::new(),
+                _ => registry.subject_by(self.subjects, topic, self.part, frame).await?,
+            };
+            let schema = registry.schema_in(&subject, id).await?;
+            Ok::<_, RegistryError>(Found { subject, schema })
+        };
+        match lookup.await {
+            Ok(found) => Ok(self.schemas.keep(topic, id, found.into())),
+            Err(error) if error.is_bad_record() && self.remembers_unknown => {
+                Err(self.unknown.keep(topic, id, (Instant::now(), error)).1)
             }
-            outcome => outcome,
+            Err(error) => Err(error),
         }
     }
 }
@@ -152,6 +230,26 @@ impl Framed {
     /// The id of the writer's schema.
     pub fn id(&self) -> SchemaId {
         self.id
+    }
+
+    /// The subject under which the reader has looked the id up. It is empty without a topic.
+    pub fn subject(&self) -> &str {
+        &self.found.subject
+    }
+
+    /// The format of the writer's schema.
+    pub fn schema_type(&self) -> SchemaType {
+        self.found.schema.schema_type()
+    }
+
+    /// Appends it as JSON in the given style.
+    #[doc(hidden)]
+    pub fn write_json_with(
+        &self,
+        style: JsonStyle,
+        out: &mut Vec<u8>,
+    ) -> Result<(), RegistryError> {
+        self.codec.to_json_with(&self.body, style, out).map_err(RegistryError::record)
     }
 
     /// The schema of [`value`](Self::value).
@@ -189,6 +287,8 @@ impl Framed {
 /// Writes keys or values with one schema. It needs the registry only at its start.
 ///
 /// `message` chooses a Protobuf message by its full name. Without it the first message of the file counts.
+///
+/// Each constructor fails with [`RegistryError::Rule`] if a rule of the schema or of its subject requires encryption.
 #[derive(Debug)]
 pub struct RecordWriter {
     prefix: Vec<u8>,
@@ -205,17 +305,38 @@ impl RecordWriter {
         message: Option<&str>,
     ) -> Result<Self, RegistryError> {
         let subject = registry.0.settings.subjects(part).subject(topic, part, message)?;
-        let (id, schema) = registry.latest(&subject).await?;
+        let (id, schema) = registry.writable_latest(&subject).await?;
         Self::new(id, &schema, message)
     }
 
-    /// A writer with the schema that has this id.
+    /// A writer with the schema that has this id in the context of the registry's URL.
     pub async fn with_id(
         registry: &RegistryClient,
         id: i32,
         message: Option<&str>,
     ) -> Result<Self, RegistryError> {
-        Self::new(id, &registry.parse("", &registry.by_id(id).await?).await?, message)
+        Self::with_id_in(registry, "", id, message).await
+    }
+
+    /// A writer with the schema that has this id in the context of `subject`, as in [`RegistryClient::by_id_in`].
+    ///
+    /// A subject and an id that the client has written with also work while the registry is down.
+    pub async fn with_id_in(
+        registry: &RegistryClient,
+        subject: &str,
+        id: i32,
+        message: Option<&str>,
+    ) -> Result<Self, RegistryError> {
+        Self::new(id, &registry.writable_id(subject, id).await?, message)
+    }
+
+    /// A writer with a version that the registry has given.
+    pub async fn with_version(
+        registry: &RegistryClient,
+        version: &Registered,
+        message: Option<&str>,
+    ) -> Result<Self, RegistryError> {
+        Self::new(version.id, &registry.writable_version(version).await?, message)
     }
 
     /// A writer with the caller's schema. It registers the schema, unless `auto.register.schemas` is false.
@@ -232,8 +353,8 @@ impl RecordWriter {
         let name = message.map(str::to_owned).or_else(|| schema.name());
         let subject = settings.subjects(part).subject(topic, part, name.as_deref())?;
         let id = match settings.writer_schema {
-            WriterSchema::Register => registry.register(&subject, definition).await?,
-            _ => registry.lookup(&subject, definition).await?.id,
+            WriterSchema::Register => registry.register_writable(&subject, definition).await?,
+            _ => registry.lookup_writable(&subject, definition).await?,
         };
         Ok(Self { prefix: prefix(id, codec.indexes()), codec, form: BodyForm::of(&schema) })
     }
@@ -272,6 +393,16 @@ impl RecordWriter {
         self.write(|out| self.codec.from_standard_json(json, out))
     }
 
+    /// The framed bytes of a JSON text in the given style.
+    #[doc(hidden)]
+    pub fn encode_json_with(
+        &self,
+        json: &[u8],
+        style: JsonStyle,
+    ) -> Result<Vec<u8>, RegistryError> {
+        self.write(|out| self.codec.from_json_with(json, style, out))
+    }
+
     fn write(
         &self,
         body: impl FnOnce(&mut Vec<u8>) -> Result<(), FormatError>,
@@ -296,11 +427,4 @@ pub(crate) fn prefix(id: i32, indexes: Option<&[u32]>) -> Vec<u8> {
     let mut prefix = Vec::new();
     framing::write(SchemaId::Id(id), indexes, &mut prefix);
     prefix
-}
-
-impl RegistryClient {
-    pub(crate) async fn latest(&self, subject: &str) -> Result<(i32, ParsedSchema), RegistryError> {
-        let latest = self.version(subject, Version::Latest, Deleted::Hidden).await?;
-        Ok((latest.id, self.parse(subject, &latest.definition).await?))
-    }
 }

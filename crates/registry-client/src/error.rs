@@ -45,6 +45,9 @@ pub enum RegistryError {
     /// The bytes or the value of a record do not fit the schema, or name a schema that does not exist.
     #[error("{0}")]
     Record(String),
+    /// A rule of the schema or of its subject requires encryption, which this client cannot do.
+    #[error("{0}")]
+    Rule(String),
     /// An import would change something that the registry holds. Each text names one conflict.
     #[error("{}", .0.join("\n"))]
     Conflicts(Vec<String>),
@@ -99,5 +102,13 @@ pub(crate) fn found<T>(outcome: Result<T, RegistryError>) -> Result<Option<T>, R
     match outcome {
         Err(error) if error.is_not_found() => Ok(None),
         outcome => outcome.map(Some),
+    }
+}
+
+/// As [`found`], and also gives `None` if the registry lacks the call or the caller lacks its permission.
+pub(crate) fn offered<T>(outcome: Result<T, RegistryError>) -> Result<Option<T>, RegistryError> {
+    match outcome {
+        Err(RegistryError::Refused { status: 403..=405 | 501, .. }) => Ok(None),
+        outcome => found(outcome),
     }
 }

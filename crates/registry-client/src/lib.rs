@@ -21,6 +21,8 @@
 //! registry.
 //!
 //! - Only a fault of the record itself gives an error that a reader may skip.
+//! - Each lookup by id and each cache has the subject, because the subject chooses the context.
+//! - No writer starts before `rules.rs` has checked its schema.
 //! - An import checks for conflicts before it changes anything.
 
 mod backup;
@@ -33,6 +35,7 @@ mod error;
 mod limits;
 mod model;
 mod resolve;
+mod rules;
 mod settings;
 #[cfg(any(feature = "avro", feature = "protobuf"))]
 mod typed;

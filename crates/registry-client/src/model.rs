@@ -22,7 +22,7 @@ pub struct Definition {
     /// Confluent's tags and properties.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub metadata: Option<Value>,
-    /// Confluent's rules. This client keeps them, and does not run them.
+    /// Confluent's rules. This client runs none, and refuses to write where they require encryption.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rule_set: Option<Value>,
 }
@@ -101,6 +101,11 @@ impl FromStr for Reference {
 pub(crate) fn context_of(subject: &str) -> &str {
     let name_bytes = subject.strip_prefix(":.").and_then(|rest| rest.find(':'));
     name_bytes.and_then(|bytes| subject.get(..bytes + 3)).unwrap_or_default()
+}
+
+/// A subject without its context.
+pub(crate) fn name_of(subject: &str) -> &str {
+    subject.strip_prefix(context_of(subject)).unwrap_or(subject)
 }
 
 /// One version of a subject.

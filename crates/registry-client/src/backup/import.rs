@@ -164,7 +164,7 @@ impl RegistryClient {
         if !context.is_empty() {
             return Ok(true);
         }
-        match self.subjects_of(id, Deleted::Included).await {
+        match self.subjects_of("", id, Deleted::Included).await {
             Ok(subjects) => {
                 Ok(subjects.is_empty() || subjects.iter().any(|name| context_of(name).is_empty()))
             }

@@ -98,7 +98,7 @@ pub(super) fn deserialize<T: 'static>(
     let payload = <&[u8]>::deserialize(bytes)?;
     let codec = &ready::<T>(schema_type)?.codec;
     let (key, body) = codec.split(payload, None)?;
-    let convert = match codec.readings.get(&key) {
+    let convert = match codec.readings.get("", &key) {
         Some(convert) => convert,
         None => wait(codec.reading(key))?,
     };

@@ -75,7 +75,7 @@ pub struct SchemaCodec<T> {
     part: Part,
     subjects: Option<SubjectStrategy>,
     writer_schema: WriterSchema,
-    targets: Cache<String, Arc<Target>>,
+    targets: Cache<(), Arc<Target>>,
     /// The registry's client may drop a schema that is still here.
     readings: Cache<(SchemaId, Vec<u32>), Convert>,
 }
@@ -151,7 +151,7 @@ impl<T> SchemaCodec<T> {
     ) -> Result<Option<T>, RegistryError> {
         let Some(payload) = payload else { return Ok(None) };
         let (key, body) = self.split(payload, header)?;
-        let convert = match self.readings.get(&key) {
+        let convert = match self.readings.get("", &key) {
             Some(convert) => convert,
             None => self.reading(key).await?,
         };
@@ -176,7 +176,7 @@ impl<T> SchemaCodec<T> {
             RegistryError::Record(format!("schema {} cannot be read: {error}", key.0))
         })?;
         let form = BodyForm::of(&writer);
-        Ok(self.readings.keep(key, Arc::new(move |body| convert(form.for_codec(body)))))
+        Ok(self.readings.keep("", key, Arc::new(move |body| convert(form.for_codec(body)))))
     }
 
     fn check_type(&self, other: &ParsedSchema) -> Outcome<()> {
@@ -200,13 +200,13 @@ impl<T> SchemaCodec<T> {
     }
 
     async fn target(&self, topic: &str) -> Outcome<Arc<Target>> {
-        if let Some(target) = self.targets.get(topic) {
+        if let Some(target) = self.targets.get(topic, &()) {
             return Ok(target);
         }
         let strategy = self.subjects.unwrap_or(self.registry.0.settings.subjects(self.part));
         let subject = strategy.subject(topic, self.part, self.own.name.as_deref())?;
         let target = self.target_in(&subject).await?;
-        Ok(self.targets.keep(topic.to_owned(), target.into()))
+        Ok(self.targets.keep(topic, (), target.into()))
     }
 
     async fn target_in(&self, subject: &str) -> Outcome<Target> {
@@ -214,11 +214,9 @@ impl<T> SchemaCodec<T> {
         let (id, other) = match self.writer_schema {
             WriterSchema::Register | WriterSchema::Lookup => (self.own_id(subject).await?, None),
             WriterSchema::Latest => {
-                registry.latest(subject).await.map(|(id, schema)| (id, Some(schema)))?
+                registry.writable_latest(subject).await.map(|(id, schema)| (id, Some(schema)))?
             }
-            WriterSchema::Id(id) => {
-                (id, Some(registry.parse("", &registry.by_id(id).await?).await?))
-            }
+            WriterSchema::Id(id) => (id, Some(registry.writable_id(subject, id).await?)),
         };
         let unfit = |error| {
             RegistryError::Schema(format!("schema {id} cannot hold the program's records: {error}"))
@@ -261,8 +259,8 @@ impl<T> SchemaCodec<T> {
         }
         let definition = define(self.own.schema.canonical(), &self.own.uses, &versions);
         match registers {
-            true => registry.register(subject, &definition).await,
-            false => Ok(registry.lookup(subject, &definition).await?.id),
+            true => registry.register_writable(subject, &definition).await,
+            false => registry.lookup_writable(subject, &definition).await,
         }
     }
 }

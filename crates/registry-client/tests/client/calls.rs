@@ -15,8 +15,8 @@ async fn a_subject_is_registered_checked_configured_and_deleted() {
     assert_eq!(client.by_id(id).await.unwrap(), first);
     let guid = found.guid.unwrap();
     assert_eq!(client.by_guid(&guid).await.unwrap(), first);
-    assert_eq!(client.subjects_of(id, Deleted::Hidden).await.unwrap(), [subject]);
-    assert!(client.subjects_of(id + 1, Deleted::Hidden).await.unwrap_err().is_not_found());
+    assert_eq!(client.subjects_of("", id, Deleted::Hidden).await.unwrap(), [subject]);
+    assert!(client.subjects_of("", id + 1, Deleted::Hidden).await.unwrap_err().is_not_found());
 
     let verdict = client.check(subject, &second, None).await.unwrap();
     assert!(
@@ -45,8 +45,8 @@ async fn a_subject_is_registered_checked_configured_and_deleted() {
     client.delete_version(subject, 1, Deletion::Soft).await.unwrap();
     assert_eq!(client.versions(subject, Deleted::Hidden).await.unwrap(), [2]);
     assert_eq!(client.versions(subject, Deleted::Included).await.unwrap(), [1, 2]);
-    assert!(client.subjects_of(id, Deleted::Hidden).await.unwrap().is_empty());
-    assert_eq!(client.subjects_of(id, Deleted::Included).await.unwrap(), [subject]);
+    assert!(client.subjects_of("", id, Deleted::Hidden).await.unwrap().is_empty());
+    assert_eq!(client.subjects_of("", id, Deleted::Included).await.unwrap(), [subject]);
     let holder = client.subject_with_guid(&guid, vec![subject.to_owned()]).await.unwrap();
     assert_eq!(holder.as_deref(), Some(subject));
     assert_eq!(client.delete_subject(subject, Deletion::Soft).await.unwrap(), [2]);

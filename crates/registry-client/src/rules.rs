@@ -1,0 +1,225 @@
+//! The rules of Confluent's data contracts. The client runs none of them.
+//!
+//! It must never write plain text where a rule requires encryption, so each writer gets its schema from this module.
+//! Other rules for writes cause a warning, because most records pass them unchanged.
+
+use crate::calls::scoped;
+use crate::client::RegistryClient;
+use crate::error::{RegistryError, offered};
+use crate::limits::{RENEWAL_PAUSE, RENEWAL_TIME_MAX};
+use crate::model::{Definition, Deleted, Registered, Version};
+use headwater_formats::framing::SchemaId;
+use headwater_schemas::ParsedSchema;
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::time::{Instant, timeout};
+
+type Outcome<T> = Result<T, RegistryError>;
+
+/// The rules that work on a record's fields.
+const DOMAIN: &str = "domainRules";
+/// The rules that work on a record's bytes.
+const ENCODING: &str = "encodingRules";
+
+/// The last answer about the config of a subject.
+#[derive(Clone)]
+pub(crate) struct KnownConfig {
+    config: Arc<Value>,
+    /// The time of the last renewal, if that has failed.
+    failed_at: Option<Instant>,
+}
+
+impl RegistryClient {
+    /// The schema with this id, for a writer of `subject`.
+    #[doc(hidden)]
+    pub async fn writable_id(&self, subject: &str, id: i32) -> Outcome<ParsedSchema> {
+        let resolved = self.resolve(subject, SchemaId::Id(id)).await?;
+        self.check_writable(&resolved.subject, &resolved.definition).await?;
+        Ok(resolved.schema.clone())
+    }
+
+    /// The id and the schema of the subject's latest version, for a writer.
+    #[doc(hidden)]
+    pub async fn writable_latest(&self, subject: &str) -> Outcome<(i32, ParsedSchema)> {
+        let latest = self.version(subject, Version::Latest, Deleted::Hidden).await?;
+        Ok((latest.id, self.writable_version(&latest).await?))
+    }
+
+    pub(crate) async fn writable_version(&self, version: &Registered) -> Outcome<ParsedSchema> {
+        self.check_writable(&version.subject, &version.definition).await?;
+        self.parse(&version.subject, &version.definition).await
+    }
+
+    /// As [`register`](Self::register), for a writer.
+    #[doc(hidden)]
+    pub async fn register_writable(&self, subject: &str, schema: &Definition) -> Outcome<i32> {
+        /// The registry adds the rules of the config and of the latest version, and then answers with them.
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Answer {
+            id: i32,
+            metadata: Option<Value>,
+            rule_set: Option<Value>,
+        }
+        let Answer { id, metadata, rule_set } = self.post_version(subject, schema).await?;
+        let mut stored = schema.clone();
+        stored.metadata = metadata.or(stored.metadata);
+        stored.rule_set = rule_set.or(stored.rule_set);
+        self.check_writable(subject, &stored).await.map(|()| id)
+    }
+
+    /// The id that [`lookup`](Self::lookup) finds, for a writer.
+    #[doc(hidden)]
+    pub async fn lookup_writable(&self, subject: &str, schema: &Definition) -> Outcome<i32> {
+        let found = self.lookup(subject, schema).await?;
+        self.check_writable(&found.subject, &found.definition).await.map(|()| found.id)
+    }
+
+    /// Fails if a rule of the schema, or of the subject's config, requires encryption.
+    #[doc(hidden)]
+    pub async fn check_writable(&self, subject: &str, schema: &Definition) -> Outcome<()> {
+        let config = self.config_for_writer(subject).await?;
+        let sets =
+            [config.get("defaultRuleSet"), schema.rule_set.as_ref(), config.get("overrideRuleSet")];
+        for rule in for_writes(sets) {
+            let (name, rule_type) = (rule.text("name"), rule.text("type"));
+            if rule.list == DOMAIN && !rule_type.to_ascii_uppercase().contains("ENCRYPT") {
+                if self.0.reported.get(subject, &name.to_owned()).is_none() {
+                    self.0.reported.keep(subject, name.to_owned(), ());
+                    tracing::warn!(
+                        subject,
+                        rule = name,
+                        rule_type,
+                        "records are written without this rule, because Headwater runs no data contract rules"
+                    );
+                }
+            } else if rule.list == ENCODING
+                || self.has_field_for(rule, subject, schema, &config).await?
+            {
+                let owner = if subject.is_empty() { "the schema" } else { subject };
+                return Err(RegistryError::Rule(format!(
+                    "the rule {name} ({rule_type}) of {owner} requires encryption, and Headwater would write plain \
+                     text: write with a serializer that runs the rule, or disable the rule"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// A rule for a whole registry names tags that most schemas lack. In doubt the answer is yes.
+    async fn has_field_for(
+        &self,
+        rule: Rule<'_>,
+        subject: &str,
+        schema: &Definition,
+        config: &Value,
+    ) -> Outcome<bool> {
+        let tags: Vec<_> = items(rule.json.get("tags")).filter_map(Value::as_str).collect();
+        let metadata = [
+            config.get("defaultMetadata"),
+            schema.metadata.as_ref(),
+            config.get("overrideMetadata"),
+        ];
+        if tags.is_empty()
+            || !rule.text("type").eq_ignore_ascii_case("ENCRYPT")
+            || metadata.into_iter().flatten().any(|it| has_tag_in_metadata(it, &tags))
+            || has_tag_in_text(&schema.schema, &tags)
+        {
+            return Ok(true);
+        }
+        let imports = self.imports(subject, schema).await?;
+        Ok(imports.iter().any(|import| has_tag_in_text(import.text(), &tags)))
+    }
+
+    /// The config that applies to the subject, or null. While the registry is down, its last answer counts.
+    async fn config_for_writer(&self, subject: &str) -> Outcome<Arc<Value>> {
+        let path = scoped("config", Some(subject).filter(|it| !it.is_empty()));
+        let path = format!("{path}?defaultToGlobal=true");
+        let ask = async {
+            let config = offered(self.get::<Value>(&path).await)?.unwrap_or_default();
+            Ok::<_, RegistryError>(KnownConfig { config: config.into(), failed_at: None })
+        };
+        let known = match self.0.configs.get(subject, &()) {
+            None => ask.await?,
+            Some(known) if known.failed_at.is_some_and(|at| at.elapsed() < RENEWAL_PAUSE) => known,
+            Some(known) => match timeout(RENEWAL_TIME_MAX, ask).await {
+                Ok(Ok(renewed)) => renewed,
+                Ok(Err(error)) if !error.is_retriable() => return Err(error),
+                _ => KnownConfig { failed_at: Some(Instant::now()), ..known },
+            },
+        };
+        Ok(self.0.configs.keep(subject, (), known).config)
+    }
+}
+
+/// Fails if the records of a schema are encrypted as a whole. Such bytes can decode to wrong values.
+///
+/// An encrypted field keeps its type, so readers give its cipher text.
+pub(crate) fn check_readable(id: SchemaId, schema: &Definition) -> Outcome<()> {
+    let rules = for_writes([None, schema.rule_set.as_ref(), None]);
+    match rules.into_iter().find(|rule| rule.list == ENCODING) {
+        None => Ok(()),
+        Some(rule) => Err(RegistryError::Rule(format!(
+            "the rule {} ({}) of schema {id} encodes whole records, and Headwater cannot decode them: read \
+             them as bytes, or with a deserializer that runs the rule",
+            rule.text("name"),
+            rule.text("type")
+        ))),
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Rule<'a> {
+    list: &'static str,
+    json: &'a Value,
+}
+
+impl<'a> Rule<'a> {
+    fn text(self, member: &str) -> &'a str {
+        self.json.get(member).and_then(Value::as_str).unwrap_or_default()
+    }
+}
+
+/// The enabled rules for writes. A rule replaces those of the same name in earlier sets, as at a registration.
+fn for_writes<'a>(sets: [Option<&'a Value>; 3]) -> Vec<Rule<'a>> {
+    let mut named = BTreeMap::new();
+    for set in sets.into_iter().flatten() {
+        if set.get("enableAt").is_some_and(|place| place == "NONE") {
+            continue;
+        }
+        let mut own: BTreeMap<_, Vec<Rule<'a>>> = BTreeMap::new();
+        for list in [DOMAIN, ENCODING] {
+            for rule in items(set.get(list)).map(|json| Rule { list, json }) {
+                own.entry((list, rule.text("name"))).or_default().push(rule);
+            }
+        }
+        named.extend(own);
+    }
+    let runs = |rule: &Rule<'_>| {
+        let mode = rule.text("mode").to_ascii_uppercase();
+        rule.json.get("disabled") != Some(&Value::Bool(true))
+            && (mode.is_empty() || mode.contains("WRITE"))
+    };
+    named.into_values().flatten().filter(runs).collect()
+}
+
+fn items(list: Option<&Value>) -> impl Iterator<Item = &Value> {
+    list.and_then(Value::as_array).into_iter().flatten()
+}
+
+fn has_tag_in_metadata(metadata: &Value, tags: &[&str]) -> bool {
+    let paths = metadata.get("tags").and_then(Value::as_object).into_iter().flatten();
+    let mut given = paths.flat_map(|(_, given)| items(Some(given))).filter_map(Value::as_str);
+    given.any(|tag| tags.contains(&tag))
+}
+
+/// All three formats list tags in quotes after the word `tags`. A tag that may be written with escapes counts as found.
+fn has_tag_in_text(text: &str, tags: &[&str]) -> bool {
+    let Some((_, rest)) = text.split_once("tags") else { return false };
+    tags.iter().any(|tag| {
+        !tag.chars().all(|it| it.is_ascii_alphanumeric() || "_-.: ".contains(it))
+            || ['"', '\''].iter().any(|quote| rest.contains(&format!("{quote}{tag}{quote}")))
+    })
+}
