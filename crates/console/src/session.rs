@@ -4,7 +4,7 @@ use crate::api::cluster;
 use crate::config::ConsoleConfig;
 use crate::failure::{Failure, Outcome};
 use crate::history::History;
-use crate::services::{Kind, Link, UserLink};
+use crate::services::{Kind, Link, UserLink, segment};
 use headwater_client::acl::Operation;
 use headwater_client::protocol::messages::describe_cluster::DescribeClusterRequest;
 use headwater_client::{AdminClient, Destination};
@@ -12,12 +12,16 @@ use headwater_formats::framing::SchemaId;
 use headwater_http::Principal;
 use headwater_http::internal::{Authorizer, Permissions, Resource};
 use headwater_registry_client::RegistryClient;
+use parking_lot::Mutex;
 use serde::de::IgnoredAny;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use tokio::sync::watch;
 
 /// The console's name in metrics and in the audit log.
 pub(crate) const SERVICE: &str = "console";
+/// The permissions for schemas that a session remembers.
+const READABLE_SCHEMAS_MAX: usize = 256;
 
 /// The clients of one identity: a user's, or the console's own.
 #[derive(Clone)]
@@ -40,6 +44,8 @@ pub(crate) struct Session {
     /// `None` if `admin` has the user's own login, so that the brokers decide.
     authorizer: Option<Authorizer>,
     links: [Option<UserLink>; 3],
+    /// The registry's paths that the user could read at the last attempt.
+    readable_schemas: Mutex<BTreeSet<String>>,
     has_ended: watch::Sender<bool>,
 }
 
@@ -59,6 +65,7 @@ impl Session {
             history: History::default(),
             cluster: cluster::Work::default(),
             authorizer,
+            readable_schemas: Mutex::default(),
             has_ended: watch::Sender::new(false),
         }
     }
@@ -113,10 +120,33 @@ impl Session {
     }
 
     /// Asks the registry on the user's behalf, because [`Session::registry`] may have another identity, and it caches.
-    pub async fn may_read_schema(&self, id: SchemaId) -> Outcome<()> {
-        let Some(registry) = self.enforcing(Kind::Registry).await? else { return Ok(()) };
-        let kind = if matches!(id, SchemaId::Id(_)) { "ids" } else { "guids" };
-        registry.call::<IgnoredAny>("GET", &format!("/schemas/{kind}/{id}"), None).await.map(drop)
+    ///
+    /// `subject` chooses the context of the id. While the registry is down, its last answer counts.
+    pub async fn may_read_schema(&self, subject: &str, id: SchemaId) -> Outcome<()> {
+        let path = match id {
+            SchemaId::Id(_) if subject.is_empty() => format!("/schemas/ids/{id}"),
+            SchemaId::Id(_) => format!("/schemas/ids/{id}?subject={}", segment(subject)?),
+            _ => format!("/schemas/guids/{id}"),
+        };
+        let outcome = match self.enforcing(Kind::Registry).await {
+            Ok(Some(registry)) => registry.call::<IgnoredAny>("GET", &path, None).await.map(drop),
+            outcome => outcome.map(drop),
+        };
+        let mut readable = self.readable_schemas.lock();
+        match &outcome {
+            Ok(()) => {
+                if readable.len() >= READABLE_SCHEMAS_MAX {
+                    readable.pop_first();
+                }
+                readable.insert(path);
+            }
+            Err(failure) if failure.status.is_client_error() => {
+                readable.remove(&path);
+            }
+            Err(_) if readable.contains(&path) => return Ok(()),
+            Err(_) => {}
+        }
+        outcome
     }
 
     fn link(&self, kind: Kind) -> Outcome<&UserLink> {

@@ -196,7 +196,7 @@ export type NeededResource = "cluster" | "topic" | "group" | "subject" | "connec
 
 export type NewPassword = { name: string, password: string, };
 
-export type NewPayload = { "format": "text", text: string, } | { "format": "json", text: string, } | { "format": "hex", text: string, } | { "format": "schema", text: string, id: number, message: string | null, };
+export type NewPayload = { "format": "text", text: string, } | { "format": "json", text: string, } | { "format": "hex", text: string, } | { "format": "schema", text: string, id: number, message: string | null, subject?: string, };
 
 export type NewRecord = { topic: string,
 /**
@@ -345,7 +345,7 @@ id: number | null,
  */
 name: string | null,
 /**
- * `AVRO`, `PROTOBUF` or `JSON`. Only the detail view has it.
+ * `AVRO`, `PROTOBUF` or `JSON`.
  */
 kind: string | null, };
 

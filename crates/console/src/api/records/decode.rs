@@ -49,24 +49,44 @@ pub(super) struct Piece<'a> {
     /// The header that names the schema, if the bytes do not.
     schema_header: Option<&'a [u8]>,
     is_value: bool,
+    /// The topic and the part give the subject, and that gives the context of a schema's id.
+    topic: &'a str,
+    part: Part,
 }
 
 impl RecordFormats {
     pub fn key(self, record: &Record) -> Option<Piece<'_>> {
-        let schema_header = record.header(KEY_HEADER);
-        Some(Piece { bytes: record.key()?, format: self.key, schema_header, is_value: false })
+        let (schema_header, topic, part) = (record.header(KEY_HEADER), record.topic(), Part::Key);
+        Some(Piece {
+            bytes: record.key()?,
+            format: self.key,
+            schema_header,
+            is_value: false,
+            topic,
+            part,
+        })
     }
 
     pub fn value(self, record: &Record) -> Option<Piece<'_>> {
-        let schema_header = record.header(VALUE_HEADER);
-        Some(Piece { bytes: record.value()?, format: self.value, schema_header, is_value: true })
+        let (schema_header, topic, part) =
+            (record.header(VALUE_HEADER), record.topic(), Part::Value);
+        Some(Piece {
+            bytes: record.value()?,
+            format: self.value,
+            schema_header,
+            is_value: true,
+            topic,
+            part,
+        })
     }
 
     pub fn headers(self, record: &Record) -> impl Iterator<Item = (&[u8], Option<Piece<'_>>)> {
         record.headers().map(move |header| {
             let is_id = [KEY_HEADER, VALUE_HEADER].map(str::as_bytes).contains(&header.key);
             let format = if is_id { RecordFormat::Hex } else { self.headers };
-            let piece = |bytes| Piece { bytes, format, schema_header: None, is_value: false };
+            let (topic, part) = (record.topic(), Part::Value);
+            let piece =
+                |bytes| Piece { bytes, format, schema_header: None, is_value: false, topic, part };
             (header.key, header.value.map(piece))
         })
     }
@@ -126,21 +146,22 @@ impl Decoded<'_> {
 pub(super) struct Decoder {
     pub formats: RecordFormats,
     session: Arc<Session>,
-    reader: Option<RecordReader>,
-    /// The schemas that the registry was asked about for this user, with the reason if it has denied one.
-    checked: BTreeMap<SchemaId, Result<(), Fault>>,
-    /// The reasons for ids that the registry does not know, by the bytes that name them.
-    unknown: BTreeMap<Vec<u8>, String>,
+    /// For keys and for values.
+    readers: Option<[RecordReader; 2]>,
+    /// The schemas that the registry was asked about for this user, by subject, with the reason if it has denied one.
+    checked: BTreeMap<SchemaId, BTreeMap<String, Result<(), Fault>>>,
+    /// The reasons for ids that the registry does not know, by topic, by whether they are of keys, and by their bytes.
+    unknown: BTreeMap<(String, bool, Vec<u8>), String>,
     away: Option<(Instant, String)>,
 }
 
 impl Decoder {
     pub fn new(session: &Arc<Session>, formats: RecordFormats) -> Decoder {
-        let reader = session.registry.as_ref().map(|it| RecordReader::new(it, Part::Value));
+        let readers = |registry| [Part::Key, Part::Value].map(|it| RecordReader::new(registry, it));
         Decoder {
             formats,
             session: Arc::clone(session),
-            reader,
+            readers: session.registry.as_ref().map(readers),
             checked: BTreeMap::new(),
             unknown: BTreeMap::new(),
             away: None,
@@ -175,33 +196,41 @@ impl Decoder {
 
     async fn open(&mut self, piece: Piece<'_>) -> Result<Framed, Fault> {
         let bad = |reason: &str| Fault::Record(reason.to_owned());
-        let reader = self.reader.as_ref().ok_or_else(|| {
+        let [keys, values] = self.readers.as_ref().ok_or_else(|| {
             bad("The bytes need a schema, but the console has no setting schema.registry.url")
         })?;
+        let is_key = piece.part == Part::Key;
+        let reader = if is_key { keys } else { values };
+        let entry = |name: &[u8]| (piece.topic.to_owned(), is_key, name.to_vec());
         let name = piece.schema_header.unwrap_or(piece.bytes);
         // A name with a GUID is longer, and is not remembered.
         let name = name.get(..PREFIX_BYTES).filter(|it| it.starts_with(&[0]));
-        if let Some(reason) = name.and_then(|name| self.unknown.get(name)) {
+        if !self.unknown.is_empty()
+            && let Some(reason) = name.and_then(|name| self.unknown.get(&entry(name)))
+        {
             return Err(bad(reason));
         }
         if let Some((_, reason)) = self.away.as_ref().filter(|it| it.0.elapsed() < AWAY_FOR) {
             return Err(Fault::Registry(reason.clone()));
         }
-        let error =
-            match reader.open(Bytes::copy_from_slice(piece.bytes), piece.schema_header).await {
-                Ok(framed) => {
-                    let framed =
-                        framed.ok_or_else(|| bad("The bytes do not begin with a schema's id"))?;
-                    return self.permit(framed.id()).await.map(|()| framed);
-                }
-                Err(error) => error,
-            };
+        let error = match reader
+            .open_in(piece.topic, Bytes::copy_from_slice(piece.bytes), piece.schema_header)
+            .await
+        {
+            Ok(framed) => {
+                let framed =
+                    framed.ok_or_else(|| bad("The bytes do not begin with a schema's id"))?;
+                return self.permit(framed.subject(), framed.id()).await.map(|()| framed);
+            }
+            Err(error) => error,
+        };
         let reason = format!("The schema is not available: {error}");
         // A denial concerns one schema. The user may be allowed to read others.
         if !matches!(
             error,
             RegistryError::Record(_)
                 | RegistryError::Schema(_)
+                | RegistryError::Rule(_)
                 | RegistryError::Refused { status: 403, .. }
         ) {
             self.away = Some((Instant::now(), reason.clone()));
@@ -209,18 +238,19 @@ impl Decoder {
         }
         // The fault may also lie behind the id, in Protobuf's indexes. Other records with that id are sound then.
         if let Some(name) = name.filter(|_| self.unknown.len() < UNKNOWN_MAX)
-            && reader.open([name, &[0]].concat().into(), None).await.err() == Some(error)
+            && reader.open_in(piece.topic, [name, &[0]].concat().into(), None).await.err()
+                == Some(error)
         {
-            self.unknown.insert(name.to_vec(), reason.clone());
+            self.unknown.insert(entry(name), reason.clone());
         }
         Err(Fault::Record(reason))
     }
 
-    async fn permit(&mut self, id: SchemaId) -> Result<(), Fault> {
-        if let Some(known) = self.checked.get(&id) {
+    async fn permit(&mut self, subject: &str, id: SchemaId) -> Result<(), Fault> {
+        if let Some(known) = self.checked.get(&id).and_then(|it| it.get(subject)) {
             return known.clone();
         }
-        let outcome = self.session.may_read_schema(id).await.map_err(|failure| {
+        let outcome = self.session.may_read_schema(subject, id).await.map_err(|failure| {
             let reason = format!("The schema is not available: {}", failure.message);
             if failure.status.is_client_error() {
                 Fault::Record(reason)
@@ -230,7 +260,9 @@ impl Decoder {
         });
         match &outcome {
             Err(Fault::Registry(reason)) => self.away = Some((Instant::now(), reason.clone())),
-            _ => drop(self.checked.insert(id, outcome.clone())),
+            _ => drop(
+                self.checked.entry(id).or_default().insert(subject.to_owned(), outcome.clone()),
+            ),
         }
         outcome
     }

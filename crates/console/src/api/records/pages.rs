@@ -145,15 +145,8 @@ pub(super) async fn live(session: Arc<Session>, query: RecordQuery) -> Outcome<I
 pub(super) async fn one(session: Arc<Session>, query: RecordQuery) -> Outcome<RecordRow> {
     let work = async move |session: &Arc<Session>, out: Out<RecordRow>| {
         let record = first(session, &query).await?;
-        let mut row =
+        let row =
             RecordRow::new(&record, &mut Decoder::new(session, query.formats), IN_DETAIL).await;
-        for schema in
-            [&mut row.key, &mut row.value].into_iter().flatten().filter_map(|it| it.schema.as_mut())
-        {
-            if let Some((registry, id)) = session.registry.as_ref().zip(schema.id) {
-                schema.kind = registry.by_id(id).await.ok().map(|it| it.schema_type.to_string());
-            }
-        }
         out.send(row).await
     };
     worker::start(session, Length::Short, work)

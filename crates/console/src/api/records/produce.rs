@@ -47,10 +47,13 @@ enum NewPayload {
         text: String,
     },
     /// JSON that a schema encodes. `message` chooses a Protobuf message other than the first.
+    /// `subject` chooses the context of the id. The default is the topic's subject.
     Schema {
         text: String,
         id: i32,
         message: Option<String>,
+        #[ts(optional)]
+        subject: Option<String>,
     },
 }
 
@@ -63,11 +66,12 @@ pub(super) struct ProducedRecord {
 pub(super) async fn produce(session: Arc<Session>, input: NewRecord) -> Outcome<ProducedRecord> {
     Leaders::of(&session.admin, &input.topic, input.partition).await?;
     internal_topics::refuse(&session, &input.topic, "headwater produce").await?;
-    let key = encode(&session, "The key", input.key).await?;
-    let value = encode(&session, "The value", input.value).await?;
+    let (keys, values) = (format!("{}-key", input.topic), format!("{}-value", input.topic));
+    let key = encode(&session, "The key", &keys, input.key).await?;
+    let value = encode(&session, "The value", &values, input.value).await?;
     let mut headers = Vec::new();
     for (name, payload) in input.headers {
-        let value = encode(&session, &format!("The header {name}"), payload).await?;
+        let value = encode(&session, &format!("The header {name}"), &values, payload).await?;
         headers.push((name, value));
     }
     let headers = headers
@@ -96,6 +100,7 @@ pub(super) async fn produce(session: Arc<Session>, input: NewRecord) -> Outcome<
 async fn encode(
     session: &Session,
     part: &str,
+    own_subject: &str,
     payload: Option<NewPayload>,
 ) -> Outcome<Option<Vec<u8>>> {
     let Some(payload) = payload else { return Ok(None) };
@@ -108,9 +113,11 @@ async fn encode(
         NewPayload::Hex { text } => {
             from_hex(&text).ok_or_else(|| "must be pairs of hex digits".to_owned())
         }
-        NewPayload::Schema { text, id, message } => {
-            session.may_read_schema(SchemaId::Id(id)).await?;
-            let writer = RecordWriter::with_id(registry(session)?, id, message.as_deref()).await;
+        NewPayload::Schema { text, id, message, subject } => {
+            let subject = subject.as_deref().unwrap_or(own_subject);
+            session.may_read_schema(subject, SchemaId::Id(id)).await?;
+            let writer =
+                RecordWriter::with_id_in(registry(session)?, subject, id, message.as_deref()).await;
             let bytes = writer.map_err(registry_failure)?.encode_json(text.as_bytes());
             bytes.map_err(|error| format!("does not fit its schema: {error}"))
         }

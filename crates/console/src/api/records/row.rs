@@ -56,8 +56,8 @@ pub(super) struct RecordSchema {
     pub id: Option<i32>,
     /// The name of the Avro record or the Protobuf message.
     name: Option<String>,
-    /// `AVRO`, `PROTOBUF` or `JSON`. Only the detail view has it.
-    pub kind: Option<String>,
+    /// `AVRO`, `PROTOBUF` or `JSON`.
+    kind: Option<String>,
 }
 
 impl RecordRow {
@@ -100,7 +100,7 @@ async fn text(
     let schema = decoded.framed.map(|framed| RecordSchema {
         id: if let SchemaId::Id(id) = framed.id() { Some(id) } else { None },
         name: framed.schema().name().map(str::to_owned),
-        kind: None,
+        kind: Some(framed.schema_type().to_string()),
     });
     let problem = decoded.fault.map(|fault| cut(fault.reason(), REASON_BYTES_MAX));
     Some(RecordText { format, text, is_cut, bytes: piece.bytes.len(), problem, schema })

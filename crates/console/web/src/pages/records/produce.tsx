@@ -51,8 +51,8 @@ function fault({ format, text }: Payload): string | undefined {
   }
 }
 
-function toSend({ format, text, shown }: Payload, schema = shown): NewPayload | null {
-  return format === "null" ? null : format === "schema" ? { format, text, id: schema?.id ?? 0, message: schema?.message ?? null } : { format, text };
+function toSend({ format, text, shown, subject }: Payload, schema = shown): NewPayload | null {
+  return format === "null" ? null : format === "schema" ? { format, text, id: schema?.id ?? 0, message: schema?.message ?? null, ...(subject ? { subject } : {}) } : { format, text };
 }
 
 /** A payload as `headwater produce --json-lines` takes it. */
