@@ -84,7 +84,12 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     quotas::render(&mut page, shared);
     cleaning(&mut page, shared);
     let mut out = Outbox::new();
-    groups(&mut page, &shared.node.group_statuses(shared.clock.now(), &mut out));
+    let (of_groups, outside) = shared.node.group_statuses_with_ranges(shared.clock.now(), &mut out);
+    groups(&mut page, &of_groups);
+    let family = page.family("headwater_consumergroup_offsets_out_of_range");
+    for (group, count) in &outside {
+        family.add(&[("consumergroup", &**group)], *count);
+    }
     shared.deliver(&mut out);
     requests(&mut page, shared);
     latencies(&mut page, shared);

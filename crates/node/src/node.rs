@@ -318,6 +318,16 @@ impl Node {
 
     /// The groups that this broker coordinates.
     pub fn group_statuses(&self, now: Now, out: &mut Outbox) -> GroupStatuses {
+        self.group_statuses_with_ranges(now, out).0
+    }
+
+    /// The same, and for each group the number of its offsets that are out of range.
+    #[doc(hidden)]
+    pub fn group_statuses_with_ranges(
+        &self,
+        now: Now,
+        out: &mut Outbox,
+    ) -> (GroupStatuses, std::collections::BTreeMap<headwater_protocol::wire::Str, usize>) {
         self.groups.statuses(&self.view(), now, out)
     }
 

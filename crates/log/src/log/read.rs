@@ -20,6 +20,7 @@ use headwater_types::{EndOffset, Offset};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::io;
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Slices of memory given at once; more become a range of the file.
@@ -99,6 +100,33 @@ impl Log {
             }
         }
         Ok(read)
+    }
+
+    /// Whether the range holds a record that is neither a marker nor aborted. It reads only headers.
+    ///
+    /// # Errors
+    /// The files cannot be read.
+    #[doc(hidden)]
+    pub fn has_records(&self, range: Range<Offset>) -> Result<bool, ReadError> {
+        let aborted = self.aborted_transactions(range.clone())?;
+        let is_aborted = |head: &Head| {
+            let mut own = aborted.iter().filter(|it| it.producer.0 == head.producer);
+            head.is_transactional() && own.any(|it| (it.first.0..it.last.0).contains(&head.base))
+        };
+        let decides = |head: &Head| {
+            head.base >= range.end.0 || (head.count > 0 && !head.is_control() && !is_aborted(head))
+        };
+        let holding = self.segments().map(|(base, _)| base).rfind(|base| *base <= range.start.0);
+        for (segment, _) in self.segments().filter(|(base, _)| Some(*base) >= holding) {
+            let Some(first) = self.find(segment, range.start)? else { continue };
+            if decides(&first.head) {
+                return Ok(first.head.base < range.end.0);
+            }
+            if let Some(found) = self.first_where(segment, first.end(), WINDOW_LOOKUP, decides)? {
+                return Ok(found.head.base < range.end.0);
+            }
+        }
+        Ok(false)
     }
 
     fn read_wanted(

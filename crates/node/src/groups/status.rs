@@ -3,9 +3,11 @@
 use crate::coordinators::{Coordinator, Hosted};
 use crate::node::View;
 use crate::outbox::Outbox;
+use crate::partition::Partition;
 use headwater_group::Groups;
 use headwater_protocol::wire::Str;
-use headwater_types::Now;
+use headwater_types::{Now, Offset};
+use std::collections::BTreeMap;
 
 /// Offsets told one by one in all; behind them groups are told of without their offsets. A page of
 /// metrics must not hold up commits for long, nor grow without end.
@@ -15,6 +17,9 @@ const GROUPS_MAX: usize = 10_000;
 
 /// Logs that one look has opened at most, so that the next one can tell how far behind groups are.
 const OPENED_MAX: usize = 1_000;
+
+/// Up to this lag the broker checks whether the offsets hold any record. Older ones may not be in memory.
+const CHECKED_OFFSETS_MAX: i64 = 2_000;
 
 /// One group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -42,6 +47,7 @@ pub struct OffsetStatus {
     pub committed: i64,
     /// Committed records that it has not read; `None` where this broker does not know the log's end:
     /// another one leads it, or nobody has touched it since the start. Then it is being opened now.
+    /// It is also `None` if the committed offset lies behind the log's end.
     pub lag: Option<i64>,
 }
 
@@ -51,35 +57,61 @@ pub struct GroupStatuses {
     /// The first of them, by partition and id.
     pub groups: Vec<GroupStatus>,
     /// How many there are, by type and state.
-    pub counts: std::collections::BTreeMap<(&'static str, &'static str), usize>,
+    pub counts: BTreeMap<(&'static str, &'static str), usize>,
     /// How many offsets they have committed.
     pub offsets_count: usize,
 }
 
 impl Coordinator<Groups> {
-    /// The groups as they stand. Logs that nobody has touched since the start are opened beside it.
-    pub fn statuses(&self, view: &View, now: Now, out: &mut Outbox) -> GroupStatuses {
+    /// The groups as they stand, and for each the number of its offsets that are out of range. Logs that nobody has
+    /// touched since the start are opened beside it.
+    pub fn statuses(
+        &self,
+        view: &View,
+        now: Now,
+        out: &mut Outbox,
+    ) -> (GroupStatuses, BTreeMap<Str, usize>) {
         let mut all = GroupStatuses::default();
         let mut left = OFFSETS_MAX;
         for hosted in self.all() {
             add(&mut all, &mut left, &hosted);
         }
-        let mut opened = 0;
-        for offset in all.groups.iter_mut().filter_map(|group| group.offsets.as_mut()).flatten() {
-            let topic = view.image.topic_id(&offset.topic);
-            let partition = topic.and_then(|topic| view.partition(topic, offset.partition));
-            if let Some(partition) = partition.filter(|it| it.needs_opening())
-                && opened < OPENED_MAX
-            {
-                opened += 1;
-                partition.open_soon(now, out);
+        let (mut opened, mut out_of_range) = (0, BTreeMap::new());
+        for group in &mut all.groups {
+            let Some(offsets) = &mut group.offsets else { continue };
+            let mut outside = 0;
+            for offset in offsets {
+                let topic = view.image.topic_id(&offset.topic);
+                let partition = topic.and_then(|topic| view.partition(topic, offset.partition));
+                // Without a replica this broker cannot tell the lag.
+                let Some(partition) = partition else { continue };
+                if partition.needs_opening() && opened < OPENED_MAX {
+                    opened += 1;
+                    partition.open_soon(now, out);
+                }
+                let (lag, is_outside) = lag(partition, offset.committed);
+                offset.lag = lag;
+                outside += usize::from(is_outside);
             }
-            // A follower knows the high watermark too. Without a replica this broker cannot tell the lag.
-            let end = partition.and_then(|one| one.status().ends).map(|ends| ends.high_watermark);
-            offset.lag = end.map(|end| end.0.saturating_sub(offset.committed).max(0));
+            out_of_range.insert(group.group.clone(), outside);
         }
-        all
+        (all, out_of_range)
     }
+}
+
+/// The lag of a committed offset, and whether that offset lies outside the log.
+fn lag(partition: &Partition, committed: i64) -> (Option<i64>, bool) {
+    let status = partition.status();
+    let Some(ends) = status.ends else { return (None, false) };
+    // A group may be ahead of a follower, so only the leader knows that an offset does not exist.
+    if status.is_leader && committed > ends.log_end.0 {
+        return (None, true);
+    }
+    let (next, end) = (committed.max(ends.log_start.0), ends.high_watermark.0);
+    let lag = end.saturating_sub(next).max(0);
+    let has_read_all = (1..=CHECKED_OFFSETS_MAX).contains(&lag)
+        && partition.has_no_records(Offset(next)..Offset(end));
+    (Some(if has_read_all { 0 } else { lag }), committed < ends.log_start.0)
 }
 
 fn add(all: &mut GroupStatuses, left: &mut usize, hosted: &Hosted<Groups>) {

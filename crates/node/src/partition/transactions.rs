@@ -7,7 +7,8 @@ use headwater_log::{
 };
 use headwater_protocol::records::ValidBatch;
 use headwater_transaction::Producer;
-use headwater_types::{LeaderEpoch, Now};
+use headwater_types::{LeaderEpoch, Now, Offset};
+use std::ops::Range;
 use std::sync::Arc;
 
 /// Lets a producer's batch into its transaction: see [`Verification`].
@@ -133,6 +134,13 @@ impl Partition {
     pub(crate) fn try_oldest_transaction(&self) -> Option<Option<ActiveProducer>> {
         let Phase::Serving(serving) = &self.state.try_lock()?.phase else { return Some(None) };
         Some(serving.role.leader().and_then(|_| serving.log.oldest_open_transaction()))
+    }
+
+    /// Whether the offsets surely hold no record for a consumer: only markers, and aborted or compacted records.
+    pub(crate) fn has_no_records(&self, offsets: Range<Offset>) -> bool {
+        let state = self.state.lock();
+        let Phase::Serving(serving) = &state.phase else { return false };
+        serving.log.has_records(offsets).is_ok_and(|has| !has) && serving.log.damage().is_none()
     }
 
     /// Whether a marker is committed. If not, the node's markers are attended to once that may have changed.

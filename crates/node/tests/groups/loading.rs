@@ -204,3 +204,14 @@ fn groups_without_records_follow_their_partition_to_another_folder() {
     broker.kill_and_restart();
     assert_eq!(committed(&mut broker, "g", "t"), Ok(5));
 }
+
+#[test]
+fn an_offset_behind_the_end_of_the_log_has_no_lag() {
+    let mut broker = coordinator();
+    produce(&mut broker, "t", 0, 7);
+    for (committed, lag) in [(6, Some(1)), (7, Some(0)), (500, None)] {
+        commit(&mut broker, "g", "t", committed);
+        let groups = broker.group_statuses().groups;
+        assert_eq!(groups[0].offsets.as_ref().expect("few")[0].lag, lag);
+    }
+}
