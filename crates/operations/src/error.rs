@@ -53,6 +53,9 @@ pub enum Error {
         /// A replica with records.
         full: BrokerId,
     },
+    /// Brokers delete records only if `cleanup.policy` has `delete`.
+    #[error("topic {0} is compacted, so the brokers do not delete its records")]
+    Compacted(String),
     /// A throttle needs a running move.
     #[error("no partition moves")]
     NothingMoves,

@@ -27,6 +27,7 @@
 
 pub mod access;
 pub mod cluster;
+pub mod delete_records;
 pub mod elect;
 mod error;
 pub mod groups;

@@ -17,6 +17,9 @@ impl Error {
             Error::EmptyWinner { empty, .. } => {
                 &format!("stop broker {empty}, run the command again, and start the broker")
             }
+            Error::Compacted(_) => {
+                "set cleanup.policy=compact,delete and retention.ms=-1 for the deletion, or produce tombstones"
+            }
             Error::NothingMoves => {
                 "give --throttle to `headwater partition reassign` or `headwater cluster drain`"
             }

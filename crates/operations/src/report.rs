@@ -43,7 +43,7 @@ pub enum Status {
     Planned,
     /// The new replicas copy.
     Moving,
-    /// The move is complete.
+    /// The move or the deletion is complete.
     Done,
     /// The move was cancelled or replaced.
     Cancelled,

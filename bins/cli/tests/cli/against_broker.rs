@@ -5,12 +5,16 @@
 
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
 use headwater_client::core::Destination;
+use headwater_producer::{Record, TransactionalProducer};
 use headwater_protocol::messages::produce::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, RecordHeader};
 use serde_json::{Value, json};
+use std::io::Write;
+use std::net::TcpStream;
 use std::process::{Command, Output, Stdio};
+use std::time::{Duration, Instant};
 
 struct Cluster {
     broker: Broker,
@@ -470,4 +474,59 @@ async fn a_view_of_groups_goes_on_until_nobody_reads_it() {
     let views: Vec<Value> = views.into_iter().take(3).map(Result::unwrap).collect();
     assert_eq!(views, vec![json!({ "groups": [] }); 3]);
     assert!(watching.wait().unwrap().success(), "its reader has gone");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lag_counts_no_markers_and_no_deleted_records() {
+    let config = ServerConfig::embedded().assignment("metrics.listener=127.0.0.1:0").unwrap();
+    let mut options = BrokerOptions::ephemeral().unwrap();
+    options.server = config.build().unwrap();
+    let cluster = Cluster { broker: Broker::start(options).await.unwrap() };
+    cluster.json("topic create paid -p 1");
+    let settings =
+        [("bootstrap.servers", cluster.broker.bootstrap()), ("transactional.id", "t".into())];
+    let mut producer = TransactionalProducer::from_properties(settings).await.unwrap();
+    // The offsets 0 to 2 are committed, and 4 to 6 aborted. The markers are at 3 and 7.
+    for commits in [true, false] {
+        let open = producer.begin();
+        for _ in 0..3 {
+            open.send(Record::to("paid").value("v")).await.unwrap().await.unwrap();
+        }
+        if commits { open.commit().await.unwrap() } else { open.abort().await.unwrap() }
+    }
+    let row = || cluster.json("group describe g")["groups"][0]["partitions"][0].clone();
+    let metric = |name: &str| {
+        let mut stream = TcpStream::connect(cluster.broker.metrics_address().unwrap()).unwrap();
+        stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
+        let page = std::io::read_to_string(stream).unwrap();
+        let line = page.lines().find(|line| line.starts_with(&format!("{name}{{"))).unwrap();
+        line.rsplit(' ').next().unwrap().parse::<i64>().unwrap()
+    };
+    cluster.json("group reset-offsets g --topic paid --to-offset 1 --execute");
+    // The coordinator writes the last marker after it has answered.
+    let began = Instant::now();
+    while row()["end"] != 8 {
+        assert!(began.elapsed() < Duration::from_secs(120), "{}", row());
+    }
+    assert_eq!((&row()["lag"], &row()["lag_is_estimate"]), (&json!(2), &json!(false)));
+    assert!(metric("kafka_consumergroup_lag") >= 2);
+    cluster.json("group reset-offsets g --topic paid --to-offset 3 --execute");
+    assert_eq!((&row()["lag"], metric("kafka_consumergroup_lag")), (&json!(0), 0));
+
+    cluster.json("group reset-offsets g --topic paid --to-offset 1 --execute");
+    assert_eq!(cluster.json("topic delete-records paid")["partitions"][0]["status"], "planned");
+    assert_eq!((&row()["start"], &row()["out_of_range"]), (&json!(0), &json!(false)));
+    cluster.json("topic delete-records paid --execute");
+    assert_eq!((&row()["lag"], &row()["out_of_range"]), (&json!(0), &json!(true)));
+    let table = String::from_utf8(cluster.headwater("group describe g").stdout).unwrap();
+    assert!(table.contains("out of range in 1 partition"), "{table}");
+    assert_eq!(metric("kafka_consumergroup_lag"), 0);
+    assert_eq!(metric("headwater_consumergroup_offsets_out_of_range"), 1);
+
+    for arguments in ["paid -p 1", "absent", "_schemas"] {
+        let output = cluster.headwater(&format!("topic delete-records {arguments} --execute"));
+        assert_eq!(output.status.code(), Some(1), "{arguments}");
+    }
+    drop(producer);
+    cluster.broker.shutdown().await.unwrap();
 }

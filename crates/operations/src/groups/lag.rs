@@ -1,6 +1,7 @@
 //! The committed offsets of groups, and their distance from the ends of the logs.
 
-use super::places::ends;
+use super::places::{coverage, logs};
+use crate::internal::Coverage;
 use crate::report::noted;
 use crate::{Error, ItemError};
 use headwater_client::AdminClient;
@@ -9,6 +10,7 @@ use headwater_client::core::admin::{
 };
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 /// The offsets and the lag of some groups.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -61,8 +63,16 @@ pub struct Partition {
     pub metadata: Option<String>,
     /// The offset behind the last record.
     pub end: Option<i64>,
-    /// The offsets from the committed one to the end.
+    /// The log's first offset.
+    pub start: Option<i64>,
+    /// The records that the group can still read. Null if the committed offset lies behind the end.
     pub lag: Option<i64>,
+    /// Whether `lag` counts offsets, so that it may include transaction markers, and aborted or compacted records.
+    /// It is exact if it is small and the client may read the topic.
+    pub lag_is_estimate: bool,
+    /// Whether the committed offset lies before the start or behind the end. `auto.offset.reset` then decides where
+    /// the group continues.
+    pub out_of_range: bool,
     /// The member that owns the partition.
     pub member: Option<String>,
     /// That member's `client.id`.
@@ -101,13 +111,20 @@ pub async fn describe(admin: &AdminClient, groups: &[String]) -> Result<Report, 
         .flatten()
         .flat_map(|(group, committed)| committed.keys().chain(assigned(group)).cloned())
         .collect();
-    let ends = ends(admin, &partitions, &mut errors).await;
+    let logs = logs(admin, &partitions, &mut errors).await;
+    let mut positions = Vec::new();
+    for (_, committed) in seen.values().flatten() {
+        positions.extend(committed.iter().map(|(key, place)| (key.clone(), place.offset)));
+    }
+    let read = coverage(admin, &logs, positions).await;
     let cluster = admin.client().cluster();
     let mut report = Report::default();
     for (name, outcome) in seen {
         let coordinator = cluster.coordinator(&name).map(|broker| broker.0);
         report.groups.push(match outcome {
-            Ok((group, committed)) => Group { coordinator, ..described(group, &committed, &ends) },
+            Ok((group, committed)) => {
+                Group { coordinator, ..described(group, &committed, &logs, &read) }
+            }
             Err(error) => {
                 let error = Some(noted(&mut errors, error));
                 Group { group: name, coordinator, error, ..Default::default() }
@@ -124,8 +141,10 @@ fn assigned(group: &GroupDescription) -> impl Iterator<Item = &PartitionKey> {
 fn described(
     group: GroupDescription,
     committed: &GroupOffsets,
-    ends: &BTreeMap<PartitionKey, i64>,
+    logs: &BTreeMap<PartitionKey, Range<i64>>,
+    read: &BTreeMap<PartitionKey, Coverage>,
 ) -> Group {
+    let unread = Coverage::default();
     let owners: BTreeMap<&PartitionKey, &GroupMember> = group
         .members
         .iter()
@@ -134,16 +153,20 @@ fn described(
     let keys: BTreeSet<&PartitionKey> = committed.keys().chain(owners.keys().copied()).collect();
     let partitions = keys.into_iter().map(|key| {
         let place = committed.get(key);
-        let end = ends.get(key).copied();
+        let (log, read) = (logs.get(key), read.get(key).unwrap_or(&unread));
+        let lag = log.zip(place).map(|(log, place)| read.lag(place.offset, log.clone()));
+        let count = lag.and_then(|lag| lag.count);
         let owner = owners.get(key);
         Partition {
             topic: key.topic.clone(),
             partition: key.partition,
             committed: place.map(|place| place.offset),
             metadata: place.map(|place| place.metadata.clone()).filter(|text| !text.is_empty()),
-            end,
-            // A log that was cut or created anew may end before what was committed.
-            lag: end.zip(place).map(|(end, place)| end.saturating_sub(place.offset).max(0)),
+            end: log.map(|log| log.end),
+            start: log.map(|log| log.start),
+            lag: count.map(|count| count.records),
+            lag_is_estimate: count.is_some_and(|count| count.is_estimate),
+            out_of_range: lag.is_some_and(|lag| lag.is_out_of_range),
             member: owner.map(|member| member.id.clone()),
             client_id: owner.map(|member| member.client_id.clone()),
             host: owner.map(|member| member.host.clone()),
@@ -188,10 +211,12 @@ mod tests {
         };
         let committed = [(0, 4), (1, 9), (2, 1)];
         let committed = committed.map(|(at, offset)| (key(at), CommittedOffset::new(offset)));
-        let ends = [(key(0), 10), (key(1), 7), (key(3), 5)].into();
-        let group = described(group, &committed.into(), &ends);
+        let logs = [(key(0), 0..10), (key(1), 0..7), (key(3), 0..5)].into();
+        let group = described(group, &committed.into(), &logs, &BTreeMap::new());
         let lags: Vec<_> = group.partitions.iter().map(|row| row.lag).collect();
-        assert_eq!(lags, [Some(6), Some(0), None, None]);
+        assert_eq!(lags, [Some(6), None, None, None]);
+        let outside: Vec<_> = group.partitions.iter().map(|row| row.out_of_range).collect();
+        assert_eq!(outside, [false, true, false, false]);
         assert_eq!(group.lag, Some(6));
         let owners: Vec<_> = group.partitions.iter().map(|row| row.member.as_deref()).collect();
         assert_eq!(owners, [Some("m"), None, None, Some("m")]);

@@ -1,9 +1,9 @@
 //! The offsets of consumer groups and of Kafka Streams applications.
 
 pub mod lag;
-mod places;
+pub(crate) mod places;
 pub mod reset;
-mod selection;
+pub(crate) mod selection;
 pub mod streams;
 mod target;
 

@@ -1,8 +1,9 @@
 //! Changes the committed offsets of a group without members.
 
-use super::places::{ends, places};
+use super::places::{coverage, logs, places};
 use super::selection::{TopicPartitions, existing};
 use super::target::Known;
+use crate::internal::Coverage;
 use crate::report::noted;
 use crate::{Error, ItemError};
 use headwater_client::AdminClient;
@@ -55,6 +56,8 @@ pub struct Row {
     pub new: i64,
     /// Records from there to the end.
     pub lag: Option<i64>,
+    /// Whether `lag` counts offsets, as in [`Partition`](super::lag::Partition::lag_is_estimate).
+    pub lag_is_estimate: bool,
     /// The reason, if the cluster has refused this item.
     pub error: Option<ItemError>,
 }
@@ -86,14 +89,20 @@ pub async fn plan(
         _ => current.keys().cloned().collect(),
     };
     let offsets = new_offsets(admin, target, &partitions, &current, &mut errors).await;
-    let ends = ends(admin, &partitions, &mut errors).await;
-    let row = |(key, &new): (&PartitionKey, &i64)| Row {
-        topic: key.topic.clone(),
-        partition: key.partition,
-        current: current.get(key).map(|place| place.offset),
-        new,
-        lag: ends.get(key).map(|end| end.saturating_sub(new).max(0)),
-        error: None,
+    let logs = logs(admin, &partitions, &mut errors).await;
+    let read = coverage(admin, &logs, offsets.clone().into_iter().collect()).await;
+    let unread = Coverage::default();
+    let row = |(key, &new): (&PartitionKey, &i64)| {
+        let lag = logs.get(key).map(|log| read.get(key).unwrap_or(&unread).count(new..log.end));
+        Row {
+            topic: key.topic.clone(),
+            partition: key.partition,
+            current: current.get(key).map(|place| place.offset),
+            new,
+            lag: lag.map(|lag| lag.records),
+            lag_is_estimate: lag.is_some_and(|lag| lag.is_estimate),
+            error: None,
+        }
     };
     let partitions = offsets.iter().map(row).collect();
     Ok(Plan { offsets, report: Report { group, executed: false, is_new, partitions, errors } })

@@ -1,7 +1,9 @@
-//! The topics of the platform's services. Only the other crates of Headwater use this module.
+//! The topics of the platform's services, and counts of records. Only the other crates of Headwater use this module.
 
+mod coverage;
 mod growth;
 mod topics;
 
+pub use coverage::{COUNTED_OFFSETS_MAX, Count, Coverage, Lag, read_coverage};
 pub use growth::{GROWTH_INTERVAL, Grower, Grown};
 pub use topics::{ServiceTopics, TopicKind};

@@ -28,22 +28,34 @@ pub async fn list(worker: &Worker<'_>, format: Format) -> Result<(), Failures> {
     let all = worker.get("/connectors?expand=status&expand=info").await?;
     let rows: Vec<Value> = all.as_object().into_iter().flatten().map(row).collect();
     print(format, &rows, |rows, out| {
-        let table = Table::new(["NAME", "TYPE", "STATE", ">TASKS", ">RUNNING", ">FAILED", "CLASS"]);
-        let columns = ["/name", "/type", "/state", "/tasks", "/running", "/failed", "/class"];
-        write_rows(table, rows, &columns, out)
+        let headings =
+            ["NAME", "TYPE", "STATE", ">TASKS", ">RUNNING", ">RETRYING", ">FAILED", "CLASS"];
+        let columns =
+            ["/name", "/type", "/state", "/tasks", "/running", "/retrying", "/failed", "/class"];
+        write_rows(Table::new(headings), rows, &columns, out)
     })
+}
+
+/// Headwater's worker keeps the state `RUNNING` while a task waits to retry after an error.
+fn state_of(part: &Value) -> String {
+    let is_retrying = part.pointer("/details/restarting") == Some(&Value::Bool(true));
+    match text(part, "/state") {
+        state if state == "RUNNING" && is_retrying => "RETRYING".to_owned(),
+        state => state,
+    }
 }
 
 /// A caller with only DESCRIBE gets the status without the info.
 fn row((name, entry): (&String, &Value)) -> Value {
     let tasks = items(entry, "/status/tasks");
-    let count = |state: &str| tasks.iter().filter(|it| text(it, "/state") == state).count();
+    let count = |state: &str| tasks.iter().filter(|it| state_of(it) == state).count();
     json!({
         "name": name,
         "type": text(entry, "/status/type"),
         "state": text(entry, "/status/connector/state"),
         "tasks": tasks.len(),
         "running": count("RUNNING"),
+        "retrying": count("RETRYING"),
         "failed": count("FAILED"),
         "class": text(entry, "/info/config/connector.class"),
     })
@@ -93,12 +105,7 @@ fn write_status(status: &Value, out: &mut dyn Write) -> io::Result<()> {
         let details = part.get("details").and_then(Value::as_object).into_iter().flatten();
         let details = details.filter(|(_, value)| !value.is_null());
         let details: Vec<_> = details.map(|(name, it)| format!("{name}={it}")).collect();
-        table.row([
-            name.clone(),
-            text(part, "/state"),
-            text(part, "/worker_id"),
-            details.join(" "),
-        ]);
+        table.row([name.clone(), state_of(part), text(part, "/worker_id"), details.join(" ")]);
     }
     table.write(out)?;
     for (name, part) in &parts {
@@ -155,6 +162,14 @@ mod tests {
     #[test]
     fn a_row_has_the_type_without_the_config() {
         assert_eq!(row((&"a".to_owned(), &json!({"status": {"type": "sink"}})))["type"], "sink");
+    }
+
+    #[test]
+    fn a_retrying_task_does_not_count_as_running() {
+        let task = |waits: bool| json!({"state": "RUNNING", "details": {"restarting": waits}});
+        let entry = json!({"status": {"tasks": [task(true), task(false), task(true)]}});
+        let row = row((&"a".to_owned(), &entry));
+        assert_eq!((&row["running"], &row["retrying"]), (&json!(1), &json!(2)));
     }
 
     #[test]

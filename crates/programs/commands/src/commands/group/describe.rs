@@ -7,7 +7,7 @@ use crate::remedies::failures_of;
 use crate::time::parse_span_ms;
 use clap::Args;
 use headwater_client::AdminClient;
-use headwater_operations::groups::lag::{self, Report};
+use headwater_operations::groups::lag::{self, Partition, Report};
 use std::io::{self, IsTerminal, Write};
 use std::time::Duration;
 
@@ -65,13 +65,15 @@ impl Describe {
 fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
     // What went wrong stands on standard error.
     for group in report.groups.iter().filter(|group| group.error.is_none()) {
-        let unknown = group.partitions.iter().filter(|partition| partition.lag.is_none()).count();
+        let unknown = group.partitions.iter().filter(|it| it.lag.is_none() && !it.out_of_range);
+        let outside = group.partitions.iter().filter(|it| it.out_of_range).count();
         let facts = [
             group.kind.clone(),
             group.state.clone(),
             group.assignor.clone(),
             Some(format!("members {}", group.members)),
-            Some(lag_text(group.lag, unknown)),
+            Some(lag_text(group.lag, unknown.count())),
+            (outside > 0).then(|| format!("out of range in {}", counted(outside, "partition"))),
             group.coordinator.map(|broker| format!("coordinator {broker}")),
         ];
         let facts: Vec<String> = facts.into_iter().flatten().map(|fact| printable(&fact)).collect();
@@ -87,7 +89,7 @@ fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
                 row.partition.to_string(),
                 number(row.committed),
                 number(row.end),
-                number(row.lag),
+                lag_cell(row),
                 text(&row.member),
                 text(&row.client_id),
                 text(&row.host),
@@ -97,6 +99,14 @@ fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         writeln!(out)?;
     }
     Ok(())
+}
+
+fn lag_cell(row: &Partition) -> String {
+    match row.lag {
+        _ if row.out_of_range => "out of range".to_owned(),
+        Some(lag) if row.lag_is_estimate => format!("~{lag}"),
+        lag => lag.map(|lag| lag.to_string()).unwrap_or_default(),
+    }
 }
 
 /// A partition without committed offsets must not pass for one that was read to its end.

@@ -4,6 +4,7 @@ mod alter;
 mod assignment;
 mod create;
 mod delete;
+mod delete_records;
 mod describe;
 mod list;
 
@@ -25,6 +26,8 @@ pub enum Command {
     Alter(alter::Alter),
     /// Delete topics with all their records, without asking
     Delete(delete::Delete),
+    /// Empty a topic or some of its partitions
+    DeleteRecords(delete_records::DeleteRecords),
 }
 
 /// Carries out one of them.
@@ -40,6 +43,7 @@ pub fn run(global: &Global, command: Command) -> Result<(), Failures> {
             Command::Describe(command) => command.run(&admin, format).await,
             Command::Alter(command) => command.run(&admin, format).await,
             Command::Delete(command) => command.run(&admin, format).await,
+            Command::DeleteRecords(command) => command.run(&admin, format).await,
         }
     })
 }

@@ -143,7 +143,7 @@ fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
             row.partition.to_string(),
             number(row.current),
             row.new.to_string(),
-            number(row.lag),
+            format!("{}{}", if row.lag_is_estimate { "~" } else { "" }, number(row.lag)),
             status.to_owned(),
         ]);
     }

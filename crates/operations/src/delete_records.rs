@@ -1,0 +1,98 @@
+//! Deletes all records of a topic, or of some of its partitions. The topic, its configs and its end offsets stay.
+
+use crate::groups::TopicPartitions;
+use crate::groups::places::logs;
+use crate::groups::selection::existing;
+use crate::report::noted;
+use crate::{Error, ItemError, Status};
+use headwater_client::AdminClient;
+use headwater_client::core::admin::{DeleteRecords, PartitionKey};
+use headwater_types::{EndOffset, ErrorCode};
+use serde::Serialize;
+
+/// The records to delete.
+#[derive(Debug)]
+pub struct Plan {
+    report: Report,
+}
+
+/// The partitions that have something to delete.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Report {
+    /// The partitions, in order.
+    pub partitions: Vec<Row>,
+    /// The errors of single items. The rest of the report holds in spite of them.
+    #[serde(skip)]
+    pub errors: Vec<Error>,
+}
+
+/// The offsets to delete in one partition.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Row {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition's number.
+    pub partition: i32,
+    /// The log's first offset before the change.
+    pub start: i64,
+    /// Its first offset afterwards.
+    pub end: i64,
+    /// How far the change has come.
+    pub status: Status,
+    /// The reason, if the cluster has refused this item.
+    pub error: Option<ItemError>,
+}
+
+/// Looks up where the logs end. Records that arrive later stay.
+///
+/// # Errors
+/// The topic or a partition does not exist, or a leader does not answer.
+pub async fn plan(admin: &AdminClient, topic: &TopicPartitions) -> Result<Plan, Error> {
+    let mut errors = Vec::new();
+    let keys = existing(admin, std::slice::from_ref(topic), &mut errors).await;
+    let logs = logs(admin, &keys, &mut errors).await;
+    if let Some(error) = errors.into_iter().next() {
+        return Err(error);
+    }
+    let rows = logs.into_iter().filter(|(_, log)| !log.is_empty()).map(|(key, log)| Row {
+        topic: key.topic,
+        partition: key.partition,
+        start: log.start,
+        end: log.end,
+        status: Status::Planned,
+        error: None,
+    });
+    Ok(Plan { report: Report { partitions: rows.collect(), errors: Vec::new() } })
+}
+
+impl Plan {
+    /// The changes that the plan would make.
+    pub fn report(&self) -> &Report {
+        &self.report
+    }
+
+    /// Deletes the records.
+    ///
+    /// # Errors
+    /// The topic is compacted, so the brokers delete nothing.
+    pub async fn execute(self, admin: &AdminClient) -> Result<Report, Error> {
+        let mut report = self.report;
+        let key = |row: &Row| PartitionKey::new(&row.topic, row.partition);
+        let before = report.partitions.iter().map(|row| (key(row), Some(EndOffset(row.end))));
+        let call = DeleteRecords { before: before.collect(), timeout_ms: 0 };
+        let mut outcomes = admin.delete_records(call).await;
+        for row in &mut report.partitions {
+            (row.status, row.error) = match outcomes.remove(&key(row)) {
+                None => continue,
+                Some(Ok(_)) => (Status::Done, None),
+                Some(Err(error)) if error.error_code() == Some(ErrorCode::PolicyViolation) => {
+                    return Err(Error::Compacted(row.topic.clone()));
+                }
+                Some(Err(error)) => (Status::Failed, Some(noted(&mut report.errors, error))),
+            };
+        }
+        Ok(report)
+    }
+}

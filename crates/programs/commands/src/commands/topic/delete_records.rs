@@ -1,0 +1,65 @@
+//! `headwater topic delete-records`.
+
+use crate::exit::{Failure, Failures};
+use crate::options::Format;
+use crate::output::{NOT_EXECUTED, Table, conclude};
+use crate::remedies::failures_of;
+use clap::Args;
+use headwater_client::AdminClient;
+use headwater_operations::delete_records::{self, Report};
+use headwater_operations::groups::TopicPartitions;
+use headwater_operations::internal::ServiceTopics;
+use std::io::{self, Write};
+
+/// Empties a topic.
+#[derive(Debug, Args)]
+pub struct DeleteRecords {
+    /// The topic's name
+    topic: String,
+
+    /// Only these partitions, with commas
+    #[arg(long, short, value_name = "NUMBER", value_delimiter = ',')]
+    partition: Vec<i32>,
+
+    /// Also empty a topic in which a service keeps its state
+    #[arg(long)]
+    force: bool,
+
+    /// Delete the records; without this nothing changes
+    #[arg(long)]
+    execute: bool,
+}
+
+impl DeleteRecords {
+    pub async fn run(self, admin: &AdminClient, format: Format) -> Result<(), Failures> {
+        if let Some(kind) = ServiceTopics::default().kind(&self.topic).filter(|_| !self.force) {
+            let text = format!("topic {} holds the state of {}", self.topic, kind.service());
+            let remedy = "--force empties it, and that state is lost";
+            return Err(Failure::failed(text).with_remedy(remedy).into());
+        }
+        let some = (!self.partition.is_empty()).then(|| self.partition.iter().copied().collect());
+        let plan = delete_records::plan(admin, &TopicPartitions::new(&self.topic, some)).await?;
+        let report = if self.execute { plan.execute(admin).await? } else { plan.report().clone() };
+        conclude(format, failures_of(&report.errors), &report, |report, out| {
+            self.table(report, out)
+        })
+    }
+
+    fn table(&self, report: &Report, out: &mut dyn Write) -> io::Result<()> {
+        if report.partitions.is_empty() {
+            return writeln!(out, "There are no records to delete.");
+        }
+        let mut table = Table::new(["TOPIC", ">PARTITION", ">START", ">NEW-START", "STATUS"]);
+        for row in &report.partitions {
+            table.row([
+                row.topic.clone(),
+                row.partition.to_string(),
+                row.start.to_string(),
+                row.end.to_string(),
+                row.status.to_string(),
+            ]);
+        }
+        table.write_outcomes(out)?;
+        if self.execute { Ok(()) } else { writeln!(out, "\n{NOT_EXECUTED}") }
+    }
+}
