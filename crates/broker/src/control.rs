@@ -145,6 +145,7 @@ fn end_jobs(shared: &Shared) {
     shared.jobs.stop();
     facts::tell_news(&shared.node);
     crate::audit::write_due(&shared.node, u64::MAX);
+    crate::schemas::log_rejections(&shared.node, u64::MAX);
 }
 
 impl Running {
@@ -166,6 +167,9 @@ impl Running {
         }
         let (shared, disk) = (&prepared.shared, &prepared.disk);
         shared.logins.start(&mut self.timers).await.map_err(StartError::CannotJoin)?;
+        let embedded = options.embedded_registry.clone();
+        crate::schemas::start(shared, &prepared.server, embedded, &mut self.timers)
+            .map_err(StartError::CannotJoin)?;
         if !shared.certificates.listeners.is_empty() {
             self.run_apart("headwater-tls", Box::pin(reload::watch(Arc::clone(shared))))?;
         }
@@ -295,6 +299,7 @@ async fn tick(shared: Arc<Shared>) {
         shared.deliver(&mut out);
         facts::tell_news(&shared.node);
         crate::audit::write_due(&shared.node, shared.clock.monotonic_ms());
+        crate::schemas::log_rejections(&shared.node, shared.clock.monotonic_ms());
         shared.tell_repeats();
         for folder in shared.node.folders() {
             if let Some(error) = folder.failure()

@@ -101,6 +101,7 @@ mod receive;
 mod rehearsal;
 mod repeats;
 mod replica_changes;
+mod schemas;
 mod security;
 mod shared;
 mod socket;
@@ -122,3 +123,9 @@ pub use start::StartError;
 #[doc(hidden)]
 pub use trust::check_security;
 pub use volumes::use_kafka_volume;
+
+/// For our own crates. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::schemas::EmbeddedRegistry;
+}

@@ -28,6 +28,14 @@ const HELP: &[(&str, &str)] = &[
         "headwater_producers_waiting_for_syncs",
         "Producers that wait for one sync after the other; raise their max.in.flight.requests.per.connection or batch.size.",
     ),
+    (
+        "headwater_schema_validation_lookup_failures_total",
+        "Lookups of schema ids that the schema registry did not answer.",
+    ),
+    (
+        "headwater_schema_validation_rejected_records_total",
+        "Records in the batches that schema validation has rejected.",
+    ),
     ("headwater_tls_certificate_days_left", "Days until a listener's certificate expires."),
     (
         "headwater_tls_reload_failed",

@@ -7,6 +7,7 @@ mod logins;
 mod quotas;
 mod raft;
 mod replicas;
+mod schemas;
 mod transactions;
 
 use crate::latency::{Latencies, MEASURED};
@@ -82,6 +83,7 @@ pub(crate) fn render(shared: &Arc<Shared>) -> String {
     transactions::render(&mut page, shared);
     acls::render(&mut page, shared);
     quotas::render(&mut page, shared);
+    schemas::render(&mut page, shared);
     cleaning(&mut page, shared);
     let mut out = Outbox::new();
     let (of_groups, outside) = shared.node.group_statuses_with_ranges(shared.clock.now(), &mut out);

@@ -1,6 +1,7 @@
 //! What a broker is started with.
 
 use crate::interference::Interference;
+use crate::schemas::EmbeddedRegistry;
 use headwater_log::Disk;
 use headwater_metadata::config::{ServerConfig, ServerConfigError};
 use headwater_node::authorizer::{AllowAll, Authorizer};
@@ -29,6 +30,9 @@ pub struct BrokerOptions {
     pub set_log_level: Option<SetLogLevel>,
     /// What `GET /log-level` calls; without it the level cannot be read.
     pub get_log_level: Option<GetLogLevel>,
+    /// The registry for schema validation, unless the settings name one.
+    #[doc(hidden)]
+    pub embedded_registry: Option<EmbeddedRegistry>,
     /// What a test does to it.
     pub(crate) interference: Arc<Interference>,
     /// What a test has between it and the disk.
@@ -55,6 +59,7 @@ impl From<ServerConfig> for BrokerOptions {
             authorizer: Arc::new(AllowAll),
             set_log_level: None,
             get_log_level: None,
+            embedded_registry: None,
             interference: Arc::default(),
             wrap_disk: None,
         }

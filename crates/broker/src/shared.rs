@@ -14,6 +14,7 @@ use crate::mailbox::{Mailbox, Message};
 use crate::peers::Peers;
 use crate::places::Places;
 use crate::repeats::Repeats;
+use crate::schemas::Lookups;
 use crate::security::{Certificates, reload};
 use crate::trust::Trust;
 use headwater_controller::ControllerHandle;
@@ -60,6 +61,7 @@ pub(crate) struct Shared {
     pub cleaning: Jobs,
     pub certificates: Certificates,
     pub logins: Logins,
+    pub schema_lookups: Lookups,
     pub budget: FrameBudget,
     pub places: Places,
     pub appointments: Appointments,
@@ -206,6 +208,7 @@ impl Shell for Round<'_> {
     fn schedule(&mut self, due: Due, at_ms: Option<u64>) {
         match at_ms.filter(|at_ms| *at_ms > self.shared.clock.monotonic_ms()) {
             Some(at_ms) => self.shared.appointments.make(due, at_ms),
+            None if due == Due::SchemaLookups => self.shared.schema_lookups.are_due.notify_one(),
             None => self.due.push(due),
         }
     }

@@ -15,6 +15,7 @@ use crate::options::BrokerOptions;
 use crate::peers::Peers;
 use crate::places::Places;
 use crate::repeats::Repeats;
+use crate::schemas::{self, Lookups};
 use crate::security::Certificates;
 use crate::shared::Shared;
 use crate::trust::Trust;
@@ -146,6 +147,7 @@ pub(crate) fn prepare(
     certificates.warnings(&server).iter().for_each(|text| tracing::warn!("{text}"));
     let logins = Logins::new(&server).map_err(StartError::CannotJoin)?;
     let trust = Trust::new(&server, &certificates, &logins).map_err(StartError::CannotJoin)?;
+    schemas::checked_settings(&server).map_err(StartError::CannotJoin)?;
     trust.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     // Ports first: nothing is written where the broker could not serve anyway.
     let backlog = BrokerConfig::resolve(Layers::at_start(&server)).socket_listen_backlog_size;
@@ -212,6 +214,7 @@ pub(crate) fn prepare(
         opening,
         certificates,
         logins,
+        schema_lookups: Lookups::default(),
         budget: FrameBudget::new(),
         places: Places::default(),
         appointments: Appointments::default(),

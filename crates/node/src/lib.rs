@@ -35,6 +35,7 @@
 //! `record.validation=header` it scans only on compacted topics, if a timestamp is out of range, or if the largest
 //! one is missing. It always scans a batch that it recompresses.
 //!
+//! - On a topic with schema validation, that scan happens earlier and also reads the schema ids (`schemas/mod.rs`).
 //! - A produce's timeout is for the other replicas, not for the leader's own sync. The leader keeps the records in
 //!   any case, and a producer that is told of a timeout sends them again.
 //! - If replicas leave the in-sync set after a record was committed, the produce succeeds. Apache Kafka answers
@@ -139,6 +140,7 @@ mod replication_throttle;
 mod reply;
 mod request_counts;
 mod rights;
+mod schemas;
 mod scrubbing;
 mod settings;
 mod shell;
@@ -182,3 +184,11 @@ pub use settings::NetworkSettings;
 pub use shell::{Asker, Due, Shell};
 pub use transactions::{Timed, TransactionFigures};
 pub use worker::{FrameError, Worker};
+
+/// For our own crates. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::schemas::{
+        KnownSchemas, Lookup, Question, Rejection, RejectionReason, Rejections, SchemaId, Subjects,
+    };
+}

@@ -27,6 +27,7 @@ use crate::replica_session::ReplicaSessions;
 use crate::replication_throttle::ReplicationThrottle;
 use crate::request_counts::RequestCounts;
 use crate::rights::Rights;
+use crate::schemas::SchemaValidation;
 use crate::scrubbing::Scrubber;
 use crate::settings::{NetworkSettings, layers, topic_config};
 use crate::sync_waits::WaitingProducers;
@@ -117,6 +118,7 @@ pub struct Node {
     pub(crate) meters: Mutex<Meters>,
     pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) refused_batches: RefusedBatches,
+    pub(crate) schemas: SchemaValidation,
     pub(crate) waiting_producers: WaitingProducers,
     pub(crate) groups: Coordinator<Groups>,
     pub(crate) member_ids: MemberIds,
@@ -193,6 +195,7 @@ impl Node {
             replica_sessions: ReplicaSessions::default(),
             producer_ids: Arc::default(),
             refused_batches: RefusedBatches::default(),
+            schemas: SchemaValidation::default(),
             waiting_producers: WaitingProducers::default(),
             groups: Coordinator::new(Arc::clone(&facts)),
             member_ids: MemberIds::new(start.seed),
@@ -543,6 +546,7 @@ impl Node {
         self.tick_partitions(&view, now, out);
         self.moves.tick(move_rate(&view.settings), now, out);
         self.refused_batches.tick(now);
+        self.schemas.tick(&view.image, now);
         self.markers.review(out);
         self.blocked.tick(self, &view, now, out);
         self.token_expiry.tick(&self.server, &view, now, out);

@@ -42,6 +42,9 @@ pub enum Due {
     Transactions(i32),
     /// Markers of transactions can go on.
     Markers,
+    /// There are questions for the schema registry. Only the broker's shell has one.
+    #[doc(hidden)]
+    SchemaLookups,
 }
 
 /// The part of the node that waits for the controller's answer.
@@ -116,6 +119,7 @@ impl Node {
                 self.markers.attend(self, now, out);
                 self.end_round(out);
             }
+            Due::SchemaLookups => {}
         }
     }
 

@@ -17,4 +17,5 @@ mod running;
 mod settings;
 mod sql;
 mod support;
+mod validation;
 mod verify;

@@ -78,6 +78,7 @@ pub fn check_security(server: &ServerConfig) -> Result<Vec<String>, String> {
     let certificates = Certificates::load(server)?;
     let mut warnings = certificates.warnings(server);
     let logins = Logins::new(server)?;
+    crate::schemas::checked_settings(server)?;
     for (name, listener) in logins.all() {
         warnings.extend(
             listener

@@ -68,5 +68,6 @@ pub use spec::{
 };
 pub use table::ConfigTable;
 pub use topic::{
-    CleanupPolicy, CompressionType, Durability, RecordValidation, TimestampType, TopicConfig,
+    CleanupPolicy, CompressionType, Durability, RecordValidation, SubjectNameStrategy,
+    TimestampType, TopicConfig,
 };

@@ -66,6 +66,19 @@ pub enum RecordValidation {
     Full,
 }
 
+/// `confluent.value.subject.name.strategy`: how serializers name the subject of a schema.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum SubjectNameStrategy {
+    /// `TOPIC-key` or `TOPIC-value`.
+    #[default]
+    TopicName,
+    /// The full name of the record.
+    RecordName,
+    /// `TOPIC-` and the full name of the record.
+    TopicRecordName,
+}
+
 typed_config! {
     /// Every config of one topic, as it is in force. Times in ms, sizes in bytes.
     #[derive(Clone, Debug, PartialEq)]
@@ -78,6 +91,10 @@ typed_config! {
         compression_gzip_level: i32 = "compression.gzip.level";
         compression_lz4_level: i32 = "compression.lz4.level";
         compression_zstd_level: i32 = "compression.zstd.level";
+        key_schema_validation: bool = "confluent.key.schema.validation";
+        key_subject_name_strategy: SubjectNameStrategy = "confluent.key.subject.name.strategy", strategy;
+        value_schema_validation: bool = "confluent.value.schema.validation";
+        value_subject_name_strategy: SubjectNameStrategy = "confluent.value.subject.name.strategy", strategy;
         /// How long a tombstone stays readable.
         delete_retention_ms: i64 = "delete.retention.ms";
         file_delete_delay_ms: i64 = "file.delete.delay.ms";
@@ -263,5 +280,13 @@ fn record_validation(from: Finder<'_>, name: &str) -> RecordValidation {
     match from.get::<String>(name).as_str() {
         "header" => RecordValidation::Header,
         _ => RecordValidation::Full,
+    }
+}
+
+fn strategy(from: Finder<'_>, name: &str) -> SubjectNameStrategy {
+    match from.get::<String>(name).rsplit('.').next() {
+        Some("RecordNameStrategy") => SubjectNameStrategy::RecordName,
+        Some("TopicRecordNameStrategy") => SubjectNameStrategy::TopicRecordName,
+        _ => SubjectNameStrategy::TopicName,
     }
 }

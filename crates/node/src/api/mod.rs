@@ -53,6 +53,7 @@ mod opening;
 mod own_sync;
 mod produce;
 mod produce_bounds;
+mod produce_schemas;
 mod produce_transaction;
 mod sasl;
 mod streams_group_describe;

@@ -3,6 +3,7 @@
 use super::leader_hints::LeaderHints;
 use super::opening::once_open;
 use super::produce_bounds::{DECOMPRESSED_BYTES_MAX, ProduceBounds, repeats_a_partition};
+use super::produce_schemas::{self, Validated};
 use super::produce_transaction::{self, Verified};
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
@@ -62,11 +63,16 @@ struct Terms {
     refusal: Option<ErrorCode>,
     bounds: ProduceBounds,
     verified: Verified,
+    validated: Validated,
 }
 
 impl Terms {
     /// Also returns the producer, if the request has transactional batches that may be appended.
-    fn of(call: &Call<'_>, request: &ProduceRequest) -> (Self, Option<Producer>) {
+    fn of(
+        call: &Call<'_>,
+        request: &ProduceRequest,
+        validated: Validated,
+    ) -> (Self, Option<Producer>) {
         let acks = Acks::parse(request.acks);
         let producer = if acks.is_none() {
             Err(ErrorCode::InvalidRequiredAcks)
@@ -80,6 +86,7 @@ impl Terms {
             refusal: producer.err(),
             bounds: ProduceBounds::new(),
             verified: Verified::Nothing,
+            validated,
         };
         (terms, producer.unwrap_or(None))
     }
@@ -97,41 +104,47 @@ pub(super) fn handle(call: &mut Call<'_>, request: ProduceRequest) -> Answer<Pro
     if Acks::parse(request.acks) == Some(Acks::None) {
         call.exempt_from_time_quota();
     }
-    let unopened = unopened(call, &request);
-    once_open(call, unopened, move |call| match Terms::of(call, &request) {
-        (terms, None) => append(call, request, terms),
-        (terms, Some(producer)) => {
-            produce_transaction::verify(call, request, producer, move |call, request, verified| {
-                // The ACLs may have changed while the coordinator was asked.
-                let again = call
-                    .node
-                    .rights
-                    .has_acls()
-                    .then(|| produce_transaction::producer(call, &request));
-                append(
-                    call,
-                    request,
-                    Terms { verified, refusal: again.and_then(Result::err), ..terms },
-                )
-            })
+    let (mut unopened, mut validates_schemas) = (Vec::new(), false);
+    for (partition, _) in held_partitions(call, &request) {
+        validates_schemas |= partition.validates_schemas();
+        if partition.needs_opening()
+            && call.would_allow(Operation::Write, Resource::Topic(partition.name()))
+        {
+            unopened.push(Arc::clone(partition));
         }
+    }
+    once_open(call, unopened, move |call| match validates_schemas {
+        true => produce_schemas::validate(call, request, verify_and_append),
+        false => verify_and_append(call, request, Validated::default()),
     })
 }
 
-/// The partitions that are to be appended to and whose log is still to be opened.
-fn unopened(call: &Call<'_>, request: &ProduceRequest) -> Vec<Arc<Partition>> {
-    let by_id = call.api_version >= BY_ID_FROM;
-    let image = &call.view.image;
-    let mut unopened: Vec<Arc<Partition>> = Vec::new();
-    for topic in &request.topic_data {
-        let named = || image.topic_id(&topic.name);
-        let Some(id) = (if by_id { Some(topic.topic_id) } else { named() }) else { continue };
-        let held = topic.partition_data.iter();
-        let held = held.filter_map(|data| call.view.partition(id, data.index));
-        unopened.extend(held.filter(|partition| partition.needs_opening()).map(Arc::clone));
-    }
-    unopened.retain(|one| call.would_allow(Operation::Write, Resource::Topic(one.name())));
-    unopened
+/// The partitions of a request that this broker holds, with their data.
+pub(super) fn held_partitions<'a>(
+    call: &'a Call<'_>,
+    request: &'a ProduceRequest,
+) -> impl Iterator<Item = (&'a Arc<Partition>, &'a PartitionProduceData)> {
+    let (view, by_id) = (&*call.view, call.api_version >= BY_ID_FROM);
+    request.topic_data.iter().flat_map(move |topic| {
+        let id = if by_id { Some(topic.topic_id) } else { view.image.topic_id(&topic.name) };
+        let all = topic.partition_data.iter();
+        all.filter_map(move |data| Some((view.partition(id?, data.index)?, data)))
+    })
+}
+
+fn verify_and_append(
+    call: &mut Call<'_>,
+    request: ProduceRequest,
+    validated: Validated,
+) -> Answer<ProduceResponse> {
+    let (terms, producer) = Terms::of(call, &request, validated);
+    let Some(producer) = producer else { return append(call, request, terms) };
+    produce_transaction::verify(call, request, producer, move |call, request, verified| {
+        // The ACLs may have changed while the coordinator was asked.
+        let again =
+            call.node.rights.has_acls().then(|| produce_transaction::producer(call, &request));
+        append(call, request, Terms { verified, refusal: again.and_then(Result::err), ..terms })
+    })
 }
 
 fn append(
@@ -235,10 +248,22 @@ fn refusal_of_topic(
 }
 
 /// An error and what there is to say about it.
-struct Refused {
-    error: ErrorCode,
-    message: Option<String>,
-    record_errors: Vec<BatchIndexAndErrorMessage>,
+pub(super) struct Refused {
+    pub error: ErrorCode,
+    pub message: Option<String>,
+    pub record_errors: Vec<BatchIndexAndErrorMessage>,
+}
+
+impl Refused {
+    pub fn new(error: ErrorCode, message: impl Into<String>) -> Self {
+        Self { message: Some(message.into()), ..error.into() }
+    }
+}
+
+impl From<RecordsError> for Refused {
+    fn from(error: RecordsError) -> Self {
+        Self::new(code_of(&error), error.to_string())
+    }
 }
 
 impl From<ErrorCode> for Refused {
@@ -265,10 +290,7 @@ fn produce_in_order(
     };
     outcome.map_err(|refused| match refusals.refuse(id, &batch, refused.error, call.now) {
         error if error == refused.error => refused,
-        error => {
-            let message = "a batch before this one was refused".to_owned();
-            Refused { message: Some(message), ..error.into() }
-        }
+        error => Refused::new(error, "a batch before this one was refused"),
     })
 }
 
@@ -290,10 +312,12 @@ fn produce_partition(
         let message = format!(
             "the batches before it in this request decompress to {DECOMPRESSED_BYTES_MAX} bytes or more"
         );
-        return Err(Refused { message: Some(message), ..ErrorCode::RequestTimedOut.into() });
+        return Err(Refused::new(ErrorCode::RequestTimedOut, message));
     }
-    let batch = one_batch(data.records, call.api_version)
-        .map_err(|error| Refused { message: Some(error.to_string()), ..code_of(&error).into() })?;
+    let batch = match partition.validates_schemas() {
+        true => terms.validated.admit(call, &partition, &mut terms.bounds)?,
+        false => one_batch(data.records, call.api_version)?,
+    };
     let min_in_sync = (terms.acks == Some(Acks::All)).then(|| partition.min_in_sync());
     let appended = if batch.header().attributes.is_transactional() {
         let batch = terms.verified.admit(partition.id(), batch, call.api_version)?;
@@ -308,7 +332,10 @@ fn produce_partition(
 }
 
 /// A request holds exactly one batch of the current format for each partition (KIP-98).
-fn one_batch(records: Option<Records>, api_version: i16) -> Result<ValidBatch, RecordsError> {
+pub(super) fn one_batch(
+    records: Option<Records>,
+    api_version: i16,
+) -> Result<ValidBatch, RecordsError> {
     let bytes = records.and_then(Records::into_memory).unwrap_or_default();
     let mut batches = ReceivedBatches::parse(bytes, BatchLimits::NONE)?;
     let batch = match (batches.pop(), batches.len()) {

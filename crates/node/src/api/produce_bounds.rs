@@ -11,7 +11,7 @@ use headwater_protocol::wire::Str;
 pub(super) const DECOMPRESSED_BYTES_MAX: u64 = 256 << 20;
 
 /// How many single records a response names.
-const RECORD_ERRORS_MAX: usize = 1000;
+pub(super) const RECORD_ERRORS_MAX: usize = 1000;
 
 /// What a request has used of its bounds.
 pub(super) struct ProduceBounds {

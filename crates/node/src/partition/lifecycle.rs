@@ -123,6 +123,7 @@ impl Partition {
             }
         }
         *image = new_image.clone();
+        self.validates_schemas.store(crate::schemas::is_validated(&new_config), Ordering::Relaxed);
         *config = new_config;
     }
 

@@ -225,6 +225,8 @@ pub struct Partition {
     replica_fetch_wait_ms: u32,
     /// [`Phase::needs_opening`], for requests to read without the lock. [`Partition::enter`] writes it.
     needs_opening: AtomicBool,
+    /// From the configuration, so that a produce to any other topic takes no lock for it.
+    validates_schemas: AtomicBool,
     idleness: Idleness,
     /// Held while a move ends or a log is discarded, and taken before `state`. The deletion of the topic waits for it, because a
     /// new topic of that name would get in the way of their renames.
@@ -283,6 +285,7 @@ impl Partition {
             producer_id_expiration_ms: AtomicI64::new(producer_id_expiration_ms),
             replica_fetch_wait_ms,
             needs_opening: AtomicBool::new(phase.needs_opening()),
+            validates_schemas: AtomicBool::new(crate::schemas::is_validated(&config)),
             idleness: Idleness::busy(),
             move_end: Mutex::default(),
             deferred: Mutex::default(),
@@ -325,6 +328,10 @@ impl Partition {
     /// The log folder that holds it.
     pub fn folder(&self) -> Arc<Folder> {
         self.folder.load_full()
+    }
+
+    pub(crate) fn validates_schemas(&self) -> bool {
+        self.validates_schemas.load(Ordering::Relaxed)
     }
 
     /// The topic's configuration in force.

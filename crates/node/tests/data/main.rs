@@ -25,6 +25,7 @@ mod produce;
 mod quotas;
 mod rights;
 mod roles;
+mod schemas;
 mod sessions;
 mod throttles;
 mod transaction_state;

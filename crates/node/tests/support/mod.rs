@@ -13,6 +13,7 @@ use headwater_metadata::config::{ServerConfig, TableRules};
 use headwater_metadata::decide::{DecideContext, Policy, decide};
 use headwater_metadata::image::{Delta, Endpoint, Image, Position, SecurityProtocol, delta};
 use headwater_node::authorizer::{AllowAll, Authorizer};
+use headwater_node::internal::Lookup;
 use headwater_node::quorum::{NoQuorum, QuorumSource};
 use headwater_node::{
     Ask, Asker, CompactError, ConnectionId, Due, Folder, FrameError, GroupStatuses, Node,
@@ -511,6 +512,12 @@ impl Broker {
         let (_, response) = decode_response::<R>(&mut reader, version).expect("well-formed");
         reader.finish().expect("nothing behind the response");
         Some(response)
+    }
+
+    /// The schema registry answers a question, or fails to.
+    pub fn registry_answers(&mut self, lookup: Lookup, is_registered: Option<bool>) {
+        self.node.known_schemas().answered(lookup, is_registered, self.now, &mut self.out);
+        self.settle();
     }
 
     /// The node is told the time, as once a second.

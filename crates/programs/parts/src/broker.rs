@@ -1,5 +1,6 @@
 //! The embedded broker as a part. It takes its settings as `headwater-broker` does.
 
+use crate::links::Target;
 use crate::node::{Node, Settings, authority};
 use crate::options::listener;
 use crate::part::{Context, Facts, Fault, Kind, Mode, Part, Run, Running};
@@ -28,6 +29,8 @@ struct BrokerPart {
     is_demo: bool,
     /// The listeners of the first start. A restart keeps their ports, because clients know them.
     first_addresses: OnceLock<Vec<(String, SocketAddr)>>,
+    /// The embedded registry, for schema validation.
+    registry: OnceLock<Target>,
 }
 
 fn options(command: Command, mode: Mode) -> Command {
@@ -72,8 +75,8 @@ fn prepare(matches: &ArgMatches, context: &mut Context) -> Result<Arc<dyn Part>,
     }
     context.node = Some(Arc::clone(&node));
     let log_level = Arc::clone(&context.log_level);
-    let first_addresses = OnceLock::new();
-    Ok(Arc::new(BrokerPart { loaded, node, log_level, is_demo, first_addresses }))
+    let (first_addresses, registry) = Default::default();
+    Ok(Arc::new(BrokerPart { loaded, node, log_level, is_demo, first_addresses, registry }))
 }
 
 fn folders(server: &ServerConfig) -> impl Iterator<Item = &Path> {
@@ -93,6 +96,13 @@ impl BrokerPart {
         options.set_log_level =
             Some(Arc::new(move |level| changed.set(level).map_err(|error| error.to_string())));
         options.get_log_level = Some(Arc::new(move || read.text()));
+        if let Some(registry) = self.registry.get() {
+            let link = Arc::new((registry.clone(), Arc::clone(&self.node)));
+            options.embedded_registry = Some(Arc::new(move || {
+                let link = Arc::clone(&link);
+                Box::pin(async move { link.0.settings_for(&link.1).await })
+            }));
+        }
         options
     }
 
@@ -138,6 +148,12 @@ impl Part for BrokerPart {
         facts.extend(security_warnings.iter().map(|text| ("warning", text.clone())));
         facts.extend(check.warnings.iter().map(|text| ("warning", text.to_string())));
         Ok(facts)
+    }
+
+    fn link(&self, context: &Context) {
+        if let Some(registry) = context.targets.get("registry") {
+            self.registry.get_or_init(|| registry.clone());
+        }
     }
 
     fn addresses(&self) -> Vec<(String, u16)> {

@@ -70,6 +70,23 @@ impl Target {
         format!("{}://{}", first.scheme, authority(host, first.port))
     }
 
+    /// The settings with which the embedded broker calls the registry as the node.
+    #[cfg(feature = "broker")]
+    pub async fn settings_for(&self, node: &Node) -> Settings {
+        let mut settings = Settings::from([("schema.registry.url".to_owned(), self.url().await)]);
+        let Some(access) = &self.access else { return settings };
+        if self.is_https {
+            settings.extend(access.trust.clone());
+        }
+        if let Some(listener) = node.tls_listener().filter(|_| access.takes_certificate) {
+            settings.extend(only(&listener.settings, KEY));
+        }
+        let password = node.identity.as_ref().ok().and_then(|it| it.password.clone());
+        let password = password.filter(|_| access.takes_password);
+        settings.extend(password.map(|it| ("basic.auth.user.info".to_owned(), it)));
+        settings
+    }
+
     /// A URL with the right scheme, so that a check can read the link's other settings.
     pub fn placeholder(&self) -> String {
         format!("{}://127.0.0.1:1", if self.is_https { "https" } else { "http" })

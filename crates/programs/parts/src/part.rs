@@ -74,6 +74,9 @@ pub(crate) trait Part: Send + Sync {
         Ok(Facts::new())
     }
 
+    /// All parts are prepared, also those that start later.
+    fn link(&self, _context: &Context) {}
+
     /// The hosts and ports on which it will listen.
     fn addresses(&self) -> Vec<(String, u16)> {
         Vec::new()

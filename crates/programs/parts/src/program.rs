@@ -136,6 +136,7 @@ fn run(all: &ArgMatches) -> Result<(), Failure> {
         let part = (kind.prepare)(matches, &mut context);
         parts.push((kind.name, part.map_err(|text| bad(of_part(kind.name, &text)))?));
     }
+    parts.iter().for_each(|(_, part)| part.link(&context));
     if matches.get_flag("check") {
         check_ports(&parts).map_err(bad)?;
         for (name, part) in parts {

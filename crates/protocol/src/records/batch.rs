@@ -1,6 +1,7 @@
 //! Batches that are proven, and batches that have their place in a log.
 
 use super::iter::BatchRecords;
+use super::scan::Bounds;
 use super::{BatchError, BatchHeader, Codec, HEADER_BYTES, TimestampType, decompress};
 use bytes::{Bytes, BytesMut};
 use headwater_types::{LeaderEpoch, Offset};
@@ -10,10 +11,18 @@ use headwater_types::{LeaderEpoch, Offset};
 pub const PLACE_BYTES: usize = 16;
 
 /// A batch whose CRC and header were checked, or that was built here.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Eq)]
 pub struct ValidBatch {
     header: BatchHeader,
     bytes: Bytes,
+    /// Kept from a scan, so that the log need not decompress the records again.
+    pub(super) bounds: Option<Bounds>,
+}
+
+impl PartialEq for ValidBatch {
+    fn eq(&self, other: &Self) -> bool {
+        self.header == other.header && self.bytes == other.bytes
+    }
 }
 
 /// A batch with the offset and leader epoch that it has in a log. Its bytes are `prefix`, then
@@ -48,7 +57,7 @@ impl ValidBatch {
     /// Whoever calls this has made or checked the bytes.
     pub(super) fn proven(header: BatchHeader, bytes: Bytes) -> Self {
         debug_assert_eq!(header.size_bytes(), Some(bytes.len()));
-        Self { header, bytes }
+        Self { header, bytes, bounds: None }
     }
 
     /// What the header says.

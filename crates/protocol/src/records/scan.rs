@@ -4,6 +4,8 @@
 //! as they are decompressed, so a batch of any size takes the memory of one piece. Readers that want
 //! keys and values go through [`RecordViews`](super::RecordViews) instead.
 
+mod schema_ids;
+
 use super::parse::{Fields, Source, read_fields, read_header, read_length, read_record};
 use super::unpack::Unpacked;
 use super::{
@@ -30,6 +32,14 @@ pub struct RecordFacts {
     pub has_key: bool,
 }
 
+/// The earliest and the latest time of a batch's records, and whether all have keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Bounds {
+    earliest: i64,
+    latest: i64,
+    have_keys: bool,
+}
+
 impl ValidBatch {
     /// Goes through all records, as [`ValidBatch::summarize`] does, without keeping what is
     /// decompressed. Of LZ4 frames only those are read that Java clients can read.
@@ -45,18 +55,25 @@ impl ValidBatch {
     ) -> Result<RecordsSummary, BatchError> {
         let (codec, payload) = (self.codec(), self.payload());
         if codec == Codec::None {
-            return scan(self.header(), payload.as_ref(), visit);
+            return scan(self.header(), payload.as_ref(), Scanner::next, visit);
         }
         super::unpack::unpack(codec, &payload, limit_bytes, |unpacked| {
-            scan(self.header(), unpacked, visit)
+            scan(self.header(), unpacked, Scanner::next, visit)
         })
         .map_err(|source| BatchError::compression(codec, source))?
     }
 
     /// The earliest and the latest time of the records, and whether all have keys. `None` unless the batch is sound and
     /// uncompressed, and its records are plain and have their own times. [`ValidBatch::scan`] reads the others.
+    /// After [`ValidBatch::scan_schema_ids`] the bounds of those are known too.
     #[doc(hidden)]
     pub fn plain_bounds(&self) -> Option<(RangeInclusive<i64>, bool)> {
+        let bounds = self.bounds.or_else(|| self.scan_plain(|_| ()))?;
+        Some((bounds.earliest..=bounds.latest, bounds.have_keys))
+    }
+
+    #[inline(always)]
+    fn scan_plain(&self, mut visit: impl FnMut(&Fields<&[u8]>)) -> Option<Bounds> {
         let (header, payload) = (self.header(), self.payload());
         let has_own_times = header.attributes.timestamp_type() == TimestampType::CreateTime;
         if self.codec() != Codec::None || !has_own_times || header.records_count < 1 {
@@ -69,11 +86,16 @@ impl ValidBatch {
                 plain_record(rest).filter(|(one, _)| one.offset_delta == index)?;
             earliest = earliest.min(record.timestamp_delta);
             latest = latest.max(record.timestamp_delta);
-            have_keys &= record.has_key;
+            have_keys &= record.key.is_some();
+            visit(&record);
             rest = behind;
         }
         let time = |delta| header.base_timestamp.checked_add(delta);
-        rest.is_empty().then_some((time(earliest)?..=time(latest)?, have_keys))
+        rest.is_empty().then_some(Bounds {
+            earliest: time(earliest)?,
+            latest: time(latest)?,
+            have_keys,
+        })
     }
 }
 
@@ -84,7 +106,7 @@ impl BatchRecords {
     ///
     /// The first thing that is wrong.
     pub fn scan(&self, visit: impl FnMut(RecordFacts)) -> Result<RecordsSummary, BatchError> {
-        scan(self.header(), self.bytes().as_ref(), visit)
+        scan(self.header(), self.bytes().as_ref(), Scanner::next, visit)
     }
 }
 
@@ -149,9 +171,10 @@ impl From<CompressionError> for Stop {
     }
 }
 
-fn scan(
+fn scan<P: Pieces>(
     header: &BatchHeader,
-    pieces: impl Pieces,
+    pieces: P,
+    mut next: impl FnMut(&mut Scanner<P>) -> Result<Scanned, Stop>,
     mut visit: impl FnMut(RecordFacts),
 ) -> Result<RecordsSummary, BatchError> {
     let mut scanner = Scanner { pieces, position: 0 };
@@ -175,13 +198,7 @@ fn scan(
         if usize::try_from(claimed).is_ok_and(|claimed| index >= claimed) {
             return Err(BatchError::RecordsCount { found: index + 1, claimed });
         }
-        let record = match plain_record(scanner.pieces.ready()) {
-            Some((record, behind)) => {
-                scanner.pass(scanner.pieces.ready().len() - behind.len());
-                record
-            }
-            None => scanner.record().map_err(|stop| failed(index, stop))?,
-        };
+        let record = next(&mut scanner).map_err(|stop| failed(index, stop))?;
         if usize::try_from(record.offset_delta) != Ok(index) {
             return Err(BatchError::RecordOffset { index, found: record.offset_delta });
         }
@@ -224,23 +241,25 @@ impl<S> From<Fields<S>> for Scanned {
 /// The record at the front and the bytes behind it, if it is plain: whole, sound, without headers and with short
 /// varints. [`Scanner::record`] takes far more instructions, but reads all others and names their faults.
 #[inline(always)]
-fn plain_record(bytes: &[u8]) -> Option<(Scanned, &[u8])> {
+fn plain_record(bytes: &[u8]) -> Option<(Fields<&[u8]>, &[u8])> {
     let (length, rest) = short_varint(bytes)?;
     let (record, behind) = split(rest, length)?;
     let [_attributes, rest @ .., 0] = record else { return None };
     let (timestamp_delta, rest) = short_varint(rest)?;
     let (offset_delta, rest) = short_varint(rest)?;
     let (key, rest) = short_varint(rest)?;
-    let rest = if key == NULL { rest } else { split(rest, key)?.1 };
+    let (key_bytes, rest) = if key == NULL { (rest, rest) } else { split(rest, key)? };
     let (value, rest) = short_varint(rest)?;
     let is_whole = value as usize == rest.len() << 1 || value == NULL && rest.is_empty();
     let signed = |bits: u32| ((bits >> 1) ^ (bits & 1).wrapping_neg()) as i32;
-    let scanned = Scanned {
+    let fields = Fields {
         timestamp_delta: signed(timestamp_delta).into(),
         offset_delta: signed(offset_delta),
-        has_key: key != NULL,
+        key: (key != NULL).then_some(key_bytes),
+        value: (value != NULL).then_some(rest),
+        headers_count: 0,
     };
-    is_whole.then_some((scanned, behind))
+    is_whole.then_some((fields, behind))
 }
 
 /// The bits of the length -1. Those of all negative numbers are odd.
@@ -280,28 +299,50 @@ impl<P: Pieces> Scanner<P> {
         Ok(false)
     }
 
+    #[inline(always)]
+    fn next(&mut self) -> Result<Scanned, Stop> {
+        let ready = self.pieces.ready();
+        let Some((fields, behind)) = plain_record(ready) else { return self.record() };
+        let (scanned, read) = (fields.into(), ready.len() - behind.len());
+        self.pass(read);
+        Ok(scanned)
+    }
+
     #[inline(never)]
     fn record(&mut self) -> Result<Scanned, Stop> {
-        // Nearly every record lies in one piece.
-        let ready = self.pieces.ready();
-        let mut behind_length = ready;
-        if let Ok(length) = read_length(&mut behind_length)
-            && let Some(record) = behind_length.get(..length)
-        {
-            let (fields, _) = read_record(record)?;
-            let scanned = fields.into();
-            let read = ready.len() - behind_length.len() + length;
+        if let Some((record, read)) = self.ready_record() {
+            let scanned = read_record(record)?.0.into();
             self.pass(read);
             return Ok(scanned);
         }
+        self.split_record(|scanner| {
+            let fields = read_fields(scanner)?;
+            for _ in 0..fields.headers_count {
+                read_header(scanner)?;
+            }
+            Ok(fields.into())
+        })
+    }
+
+    /// The next record without its length, and its size with it, if it lies in one piece. Nearly every record does.
+    #[inline(always)]
+    fn ready_record(&self) -> Option<(&[u8], usize)> {
+        let ready = self.pieces.ready();
+        let mut behind_length = ready;
+        let length = read_length(&mut behind_length).ok()?;
+        Some((behind_length.get(..length)?, ready.len() - behind_length.len() + length))
+    }
+
+    /// Lets `read` read a record that lies in several pieces, and checks its length.
+    fn split_record(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<Scanned, Stop>,
+    ) -> Result<Scanned, Stop> {
         let length = read_length(self)?;
         let begin = self.position;
-        let fields = read_fields(self)?;
-        for _ in 0..fields.headers_count {
-            read_header(self)?;
-        }
+        let scanned = read(self)?;
         match self.position - begin {
-            read if read == length => Ok(fields.into()),
+            read if read == length => Ok(scanned),
             read if read < length => Err(DecodeError::Trailing(length - read).into()),
             needed => Err(DecodeError::Truncated { needed, remaining: length }.into()),
         }
@@ -431,7 +472,7 @@ mod tests {
             damage.into_iter().for_each(|(at, byte)| bytes[at] = byte);
             if let Some((short, behind)) = plain_record(&bytes) {
                 let mut scanner = Scanner { pieces: bytes.as_slice(), position: 0 };
-                prop_assert_eq!(scanner.record().ok(), Some(short));
+                prop_assert_eq!(scanner.record().ok(), Some(short.into()));
                 prop_assert_eq!(scanner.pieces, behind);
             }
         }

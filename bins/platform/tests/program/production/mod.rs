@@ -29,6 +29,7 @@ struct Orders {
 fn one_user_has_her_acls_everywhere_and_the_platform_survives_the_death_of_each_node() {
     let (site, mut nodes) = Site::set_up();
     check_acls(&site);
+    check_schema_validation(&site);
     start_pipelines(&site);
     let orders = Mutex::new(Orders::default());
     std::thread::scope(|scope| {
@@ -113,6 +114,16 @@ fn check_acls(site: &Site) {
         let list = site.expect(200, user, 1, path, body).unwrap();
         assert!(list.contains("shop-orders") && !list.contains("hr-salaries"), "{path}: {list}");
     }
+}
+
+/// The brokers reach their registries with the node's identity, without further settings.
+fn check_schema_validation(site: &Site) {
+    site.run("headwater topic create hr-ages --config confluent.value.schema.validation=true");
+    let age = r#"{"value_schema": "\"int\"", "records": [{"value": 1}]}"#;
+    let answer = parse(&site.expect(200, "admin", 1, "8082/topics/hr-ages", age).unwrap());
+    assert_eq!(answer["offsets"][0]["offset"], 0, "{answer}");
+    let error = site.try_run("echo text | headwater produce hr-ages").unwrap_err();
+    assert!(error.contains("has no schema id"), "{error}");
 }
 
 fn start_pipelines(site: &Site) {

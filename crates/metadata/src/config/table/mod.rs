@@ -63,6 +63,7 @@ mod broker_observe;
 mod broker_own;
 mod broker_remote;
 mod broker_replication;
+mod broker_schemas;
 mod broker_security;
 mod broker_transaction;
 mod client_metrics;
@@ -99,6 +100,7 @@ pub(super) const BROKER_AREAS: &[(&str, &[ConfigSpec])] = &[
     ("Groups", broker_group::ROWS),
     ("Producer ids and transactions", broker_transaction::ROWS),
     ("Security", broker_security::ROWS),
+    ("Schema validation", broker_schemas::ROWS),
     ("Quotas, metrics, telemetry", broker_observe::ROWS),
     ("Tiered storage", broker_remote::ROWS),
 ];
@@ -112,6 +114,7 @@ const BROKER: &[&[ConfigSpec]] = &[
     broker_group::ROWS,
     broker_transaction::ROWS,
     broker_security::ROWS,
+    broker_schemas::ROWS,
     broker_observe::ROWS,
     broker_remote::ROWS,
 ];

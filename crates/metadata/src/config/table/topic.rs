@@ -2,6 +2,12 @@
 
 use crate::config::spec::Check::*;
 
+const STRATEGIES: &[&str] = &[
+    "io.confluent.kafka.serializers.subject.TopicNameStrategy",
+    "io.confluent.kafka.serializers.subject.RecordNameStrategy",
+    "io.confluent.kafka.serializers.subject.TopicRecordNameStrategy",
+];
+
 configs! {
     ROWS =
     List "cleanup.policy" = "delete", SomeOf(&["compact", "delete"]), Medium, ClusterWide, Works:
@@ -17,6 +23,20 @@ configs! {
         "How batches are stored: as the producer sent them, plain, or always with one codec.";
     Int "compression.zstd.level" = "3", Between(-131072, 22), Medium, ClusterWide, Works:
         "How hard zstd tries, -131072 to 22.";
+    Boolean "confluent.key.schema.validation" = "false", Any, Medium, ClusterWide, Works, own:
+        "Reject a record unless its key is null or names a schema that is registered for this topic.";
+    String "confluent.key.subject.name.strategy" =
+        "io.confluent.kafka.serializers.subject.TopicNameStrategy", OneOf(STRATEGIES),
+        Medium, ClusterWide, Works, own:
+        "The subjects under which a key's schema must be registered, as the producers' serializers \
+         name them.";
+    Boolean "confluent.value.schema.validation" = "false", Any, Medium, ClusterWide, Works, own:
+        "Reject a record unless its value is null or names a schema that is registered for this topic.";
+    String "confluent.value.subject.name.strategy" =
+        "io.confluent.kafka.serializers.subject.TopicNameStrategy", OneOf(STRATEGIES),
+        Medium, ClusterWide, Works, own:
+        "The subjects under which a value's schema must be registered, as the producers' serializers \
+         name them.";
     Long "delete.retention.ms" = "86400000", AtLeast(0), Medium, ClusterWide, Works:
         "How long a delete marker stays readable in a compacted topic.";
     String "durability" = "fsync", OneOf(&["fsync", "replicated"]), High, ClusterWide, Works, own:

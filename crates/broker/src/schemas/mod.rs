@@ -1,0 +1,116 @@
+//! The shell of schema validation: it takes the node's questions to a schema registry, and logs the rejections.
+
+mod registry;
+
+use crate::shared::Shared;
+use headwater_metadata::config::ServerConfig;
+use headwater_node::internal::{Lookup, Rejection};
+use headwater_node::{Node, Outbox};
+use registry::Registry;
+use std::collections::BTreeMap;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use tokio::sync::Notify;
+use tokio::task::JoinSet;
+
+/// Lookups that run at once.
+const LOOKUPS_MAX: usize = 16;
+
+/// The broker's settings for its registry begin with this.
+const PREFIX: &str = "confluent.";
+
+/// `schema.registry.url`, `basic.auth.user.info` and `ssl.*`.
+type Settings = BTreeMap<String, String>;
+
+/// Gives the settings for a registry in the same process, once that has its port.
+pub type EmbeddedRegistry =
+    Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Settings> + Send>> + Send + Sync>;
+
+/// What the other threads share with [`look_up`].
+#[derive(Default)]
+pub(crate) struct Lookups {
+    pub are_due: Notify,
+    pub failures: AtomicU64,
+}
+
+/// The broker's own settings for a registry, if they name one. An error is a sentence for the operator.
+pub(crate) fn checked_settings(server: &ServerConfig) -> Result<Option<Settings>, String> {
+    let given = server.given().iter();
+    let settings: Settings = given
+        .filter_map(|(name, text)| Some((name.strip_prefix(PREFIX)?.into(), text.trim().into())))
+        .collect();
+    if settings.get(registry::URL).is_none_or(String::is_empty) {
+        return Ok(None);
+    }
+    Registry::new(&settings).map_err(|error| format!("{PREFIX}{}: {error}", registry::URL))?;
+    Ok(Some(settings))
+}
+
+/// Starts the lookups, if the broker has a registry. Its own settings win over the embedded one.
+pub(crate) fn start(
+    shared: &Arc<Shared>,
+    server: &ServerConfig,
+    embedded: Option<EmbeddedRegistry>,
+    tasks: &mut JoinSet<()>,
+) -> Result<(), String> {
+    let own = checked_settings(server)?.map(|settings| -> EmbeddedRegistry {
+        Arc::new(move || Box::pin(std::future::ready(settings.clone())))
+    });
+    if let Some(settings) = own.or(embedded) {
+        shared.node.known_schemas().use_registry();
+        tasks.spawn_local(look_up(Arc::clone(shared), settings));
+    }
+    Ok(())
+}
+
+async fn look_up(shared: Arc<Shared>, settings: EmbeddedRegistry) {
+    let known = shared.node.known_schemas();
+    let mut running: JoinSet<(Lookup, Result<bool, String>)> = JoinSet::new();
+    // A failure makes a new client, which reads renewed stores.
+    let (mut kept, mut is_failing) = (None, false);
+    loop {
+        while running.len() < LOOKUPS_MAX
+            && let Some(lookup) = known.next_lookup()
+        {
+            let registry = match kept.take() {
+                Some(registry) => Ok(registry),
+                None => Registry::new(&settings().await),
+            };
+            kept = registry.clone().ok();
+            running.spawn(async move {
+                let answer = async { registry?.is_registered(&lookup.question).await }.await;
+                (lookup, answer)
+            });
+        }
+        let (lookup, answer) = tokio::select! {
+            Some(Ok(ended)) = running.join_next() => ended,
+            () = shared.schema_lookups.are_due.notified() => continue,
+        };
+        match (&answer, is_failing) {
+            (Err(error), false) => tracing::warn!(
+                error,
+                "the schema registry does not answer; validated topics accept only schema ids that this broker knows"
+            ),
+            (Ok(_), true) => tracing::info!("the schema registry answers again"),
+            _ => {}
+        }
+        is_failing = answer.is_err();
+        if is_failing {
+            kept = None;
+            shared.schema_lookups.failures.fetch_add(1, Relaxed);
+        }
+        let mut out = Outbox::new();
+        known.answered(lookup, answer.ok(), shared.clock.now(), &mut out);
+        shared.deliver(&mut out);
+    }
+}
+
+/// Logs the rejections that are due. With `u64::MAX` for the time, all are.
+pub(crate) fn log_rejections(node: &Node, now_ms: u64) {
+    for rejection in node.schema_rejections().take_due(now_ms) {
+        let Rejection { topic, unlogged, client, message, .. } = rejection;
+        let (topic, records, error) = (&*topic, unlogged, message);
+        tracing::warn!(topic, records, client, error, "schema validation has rejected records");
+    }
+}

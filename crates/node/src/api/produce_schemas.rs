@@ -1,0 +1,318 @@
+//! The batches of a Produce for topics with schema validation. See [`crate::schemas`].
+//!
+//! They are judged before anything of the request is appended. Later requests of the connection wait meanwhile, so that
+//! sequences keep their order.
+
+use super::produce::{Refused, held_partitions, one_batch};
+use super::produce_bounds::{DECOMPRESSED_BYTES_MAX, ProduceBounds, RECORD_ERRORS_MAX};
+use crate::authorizer::{Operation, Resource};
+use crate::call::{Answer, Call};
+use crate::node::Node;
+use crate::outbox::Wake;
+use crate::parked::{Parked, Progress};
+use crate::partition::Partition;
+use crate::schemas::{Question, RejectionReason, SchemaId, Since, Subjects, Verdict};
+use headwater_log::RecordProblem;
+use headwater_protocol::messages::produce::{
+    PartitionProduceData, ProduceRequest, ProduceResponse,
+};
+use headwater_protocol::records::ValidBatch;
+use headwater_types::{ErrorCode, Ticket, TopicPartition};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How long a request waits for the registry, in ms.
+const WAIT_MAX_MS: i64 = 5_000;
+
+/// Different schema ids in the keys, or in the values, of one batch.
+const IDS_IN_BATCH_MAX: usize = 1_000;
+
+/// The same for a request. Its further batches get a retriable error.
+const IDS_IN_REQUEST_MAX: usize = 100_000;
+
+/// A batch asks about so many ids at a time. Payloads without ids may look like very many different ones.
+const OPEN_QUESTIONS_MAX: usize = 8;
+
+const LIMIT_BYTES: usize = DECOMPRESSED_BYTES_MAX as usize;
+
+/// The batches that were read for their schema ids.
+#[derive(Default)]
+pub(super) struct Validated(BTreeMap<TopicPartition, Result<Scanned, Refused>>);
+
+struct Scanned {
+    batch: ValidBatch,
+    /// Of the keys and of the values.
+    subjects: [Option<Subjects>; 2],
+    /// The ids that are not known to be registered.
+    doubtful: Vec<Question>,
+    state: State,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum State {
+    Open,
+    Valid,
+    /// `doubtful` has only ids that are not registered.
+    Invalid,
+    Unavailable,
+}
+
+/// The different ids of a batch's keys or values.
+#[derive(Default)]
+struct Ids {
+    /// The magic byte and the id of the record before. Nearly all records repeat them.
+    last: Option<[u8; 5]>,
+    all: BTreeSet<SchemaId>,
+    has_payload_without_id: bool,
+}
+
+impl Ids {
+    #[inline(always)]
+    fn add(&mut self, bytes: Option<&[u8]>) {
+        if let Some(bytes) = bytes
+            && (self.last.is_none() || bytes.first_chunk() != self.last.as_ref())
+        {
+            self.add_other(bytes);
+        }
+    }
+
+    #[inline(never)]
+    fn add_other(&mut self, bytes: &[u8]) {
+        let id = SchemaId::read(bytes);
+        self.last = bytes.first_chunk().copied().filter(|_| matches!(id, Some(SchemaId::Id(_))));
+        self.has_payload_without_id |= id.is_none();
+        if self.all.len() <= IDS_IN_BATCH_MAX {
+            self.all.extend(id);
+        }
+    }
+}
+
+/// Judges the batches of validated topics, and then calls `append`.
+pub(super) fn validate<F>(
+    call: &mut Call<'_>,
+    request: ProduceRequest,
+    append: F,
+) -> Answer<ProduceResponse>
+where
+    F: FnOnce(&mut Call<'_>, ProduceRequest, Validated) -> Answer<ProduceResponse> + Send + 'static,
+{
+    let since = call.node.known_schemas().since();
+    let mut validated = Validated::scan(call, &request);
+    if validated.judge(call, since) {
+        return append(call, request, validated);
+    }
+    let mut waiting = Waiting { since, rest: Some((request, validated, append)) };
+    match waiting.resume(call, Wake::Reached) {
+        Progress::Handled(answer) => answer,
+        _ => {
+            let deadline_ms = Some(call.now.deadline_after(WAIT_MAX_MS));
+            Answer::Later { parked: Box::new(waiting), deadline_ms }
+        }
+    }
+}
+
+impl Validated {
+    fn scan(call: &Call<'_>, request: &ProduceRequest) -> Self {
+        let (bounds, mut batches, mut ids) = (ProduceBounds::new(), BTreeMap::new(), 0);
+        for (partition, data) in held_partitions(call, request) {
+            if bounds.is_spent() || ids >= IDS_IN_REQUEST_MAX {
+                break;
+            }
+            if partition.validates_schemas()
+                && call.would_allow(Operation::Write, Resource::Topic(partition.name()))
+            {
+                let scanned = Scanned::new(call, partition, data);
+                ids += scanned.as_ref().map_or(0, |it| it.doubtful.len());
+                batches.insert(partition.id(), scanned);
+            }
+        }
+        Self(batches)
+    }
+
+    /// Tells whether all batches are decided.
+    fn judge(&mut self, call: &mut Call<'_>, since: Since) -> bool {
+        let mut is_decided = true;
+        for scanned in self.0.values_mut().flatten().filter(|it| it.state == State::Open) {
+            scanned.judge(call, since);
+            is_decided &= scanned.state != State::Open;
+        }
+        is_decided
+    }
+
+    /// The batch of a partition that validates schemas, if it may be appended.
+    pub fn admit(
+        &mut self,
+        call: &Call<'_>,
+        partition: &Partition,
+        bounds: &mut ProduceBounds,
+    ) -> Result<ValidBatch, Refused> {
+        let Some(scanned) = self.0.remove(&partition.id()) else {
+            // The topic's settings have just changed, or the request has used up its limits.
+            let message = "the schema ids of this batch were not checked; send it again";
+            return Err(Refused::new(ErrorCode::RequestTimedOut, message));
+        };
+        let scanned = scanned?;
+        let (reason, refused) = match (scanned.state, scanned.doubtful.first()) {
+            (State::Valid, _) => return Ok(scanned.batch),
+            (State::Invalid, _) | (_, None) => {
+                (RejectionReason::Invalid, scanned.rejection(bounds))
+            }
+            _ if !call.node.known_schemas().has_registry() => {
+                let message = format!(
+                    "topic {} validates schemas, but broker {} has no schema registry: set confluent.schema.registry.url",
+                    partition.name(),
+                    call.node.me()
+                );
+                (RejectionReason::Unavailable, Refused::new(ErrorCode::InvalidConfig, message))
+            }
+            (_, Some(Question { schema, .. })) => {
+                let message = format!(
+                    "the broker cannot validate schema id {schema}, because the schema registry does not answer"
+                );
+                (RejectionReason::Unavailable, Refused::new(ErrorCode::RequestTimedOut, message))
+            }
+        };
+        let records = u64::try_from(scanned.batch.header().records_count).unwrap_or(0);
+        let client = call.context.client_id.as_deref().unwrap_or_default().to_owned();
+        let message = refused.message.as_deref().unwrap_or_default();
+        call.node.schema_rejections().add((partition.name(), reason), records, client, message);
+        Err(refused)
+    }
+}
+
+impl Scanned {
+    fn new(
+        call: &Call<'_>,
+        partition: &Partition,
+        data: &PartitionProduceData,
+    ) -> Result<Self, Refused> {
+        // The leader may know an id that a follower cannot look up.
+        let (image, id) = (&call.view.image, partition.id());
+        let state = image.topic(id.topic).and_then(|topic| topic.partition(id.partition));
+        if state.is_none_or(|state| state.leader != Some(call.node.me())) {
+            return Err(ErrorCode::NotLeaderOrFollower.into());
+        }
+        let mut batch = one_batch(data.records.clone(), call.api_version)?;
+        let subjects = Subjects::of(partition.name(), &partition.config());
+        let (mut keys, mut values) = (Ids::default(), Ids::default());
+        // One loop for each case, so that no record pays for the choice.
+        let scanned = match &subjects {
+            [None, _] => batch.scan_schema_ids(LIMIT_BYTES, |[_, value]| values.add(value)),
+            [_, None] => batch.scan_schema_ids(LIMIT_BYTES, |[key, _]| keys.add(key)),
+            _ => batch.scan_schema_ids(LIMIT_BYTES, |[key, value]| {
+                keys.add(key);
+                values.add(value);
+            }),
+        };
+        scanned.map_err(|error| Refused::new(error.code(), error.to_string()))?;
+        let (mut doubtful, mut state) = (Vec::new(), State::Open);
+        for (ids, subjects) in [keys, values].into_iter().zip(&subjects) {
+            let Some(subjects) = subjects else { continue };
+            if ids.has_payload_without_id || ids.all.len() > IDS_IN_BATCH_MAX {
+                state = State::Invalid;
+            }
+            let question = |schema| Question { schema, subjects: subjects.clone() };
+            doubtful.extend(ids.all.into_iter().map(question));
+        }
+        if state == State::Invalid {
+            doubtful = Vec::new();
+        }
+        Ok(Self { batch, subjects, doubtful, state })
+    }
+
+    fn judge(&mut self, call: &mut Call<'_>, since: Since) {
+        let known = call.node.known_schemas();
+        if !known.has_registry() && !self.doubtful.is_empty() {
+            self.state = State::Unavailable;
+            return;
+        }
+        let (mut open, mut is_unavailable, mut unregistered) = (0, false, Vec::new());
+        self.doubtful.retain(|question| {
+            if open == OPEN_QUESTIONS_MAX {
+                return true;
+            }
+            let verdict = known.judge(question, since, call.now, call.out);
+            open += usize::from(matches!(verdict, Verdict::Open | Verdict::Unavailable));
+            is_unavailable |= verdict == Verdict::Unavailable;
+            if verdict == Verdict::NotRegistered {
+                unregistered.push(question.clone());
+            }
+            verdict != Verdict::Registered
+        });
+        if !unregistered.is_empty() {
+            (self.doubtful, self.state) = (unregistered, State::Invalid);
+        } else if is_unavailable {
+            self.state = State::Unavailable;
+        } else if self.doubtful.is_empty() {
+            self.state = State::Valid;
+        }
+    }
+
+    /// Reads the records again, to name the bad ones.
+    fn rejection(&self, bounds: &mut ProduceBounds) -> Refused {
+        let (mut problems, mut index) = (Vec::new(), 0);
+        // The first scan has read the same bytes without an error.
+        let _ = self.batch.for_each_schema_id(LIMIT_BYTES, |ids| {
+            if problems.len() < RECORD_ERRORS_MAX {
+                let mut parts = ids.into_iter().zip(&self.subjects);
+                let problem =
+                    parts.find_map(|(id, subjects)| self.problem(id?, subjects.as_ref()?));
+                problems.extend(problem.map(|message| RecordProblem { index, message }));
+            }
+            index += 1;
+        });
+        let too_many =
+            || format!("the batch has more than {IDS_IN_BATCH_MAX} different schema ids");
+        let first = problems.first().map_or_else(too_many, |problem| problem.message.clone());
+        Refused {
+            record_errors: bounds.record_errors(&problems),
+            ..Refused::new(ErrorCode::InvalidRecord, format!("Schema validation failed: {first}"))
+        }
+    }
+
+    fn problem(&self, bytes: &[u8], subjects: &Subjects) -> Option<String> {
+        let part = subjects.part;
+        let Some(schema) = SchemaId::read(bytes) else {
+            return Some(format!(
+                "the {part} has no schema id; write it with a schema registry's serializer"
+            ));
+        };
+        let is_unregistered = |it: &Question| it.schema == schema && it.subjects.part == part;
+        self.doubtful
+            .iter()
+            .any(is_unregistered)
+            .then(|| format!("the {part}'s schema id {schema} is not registered under {subjects}"))
+    }
+}
+
+/// A request that waits for the registry.
+struct Waiting<F> {
+    since: Since,
+    /// Taken when the request goes on.
+    rest: Option<(ProduceRequest, Validated, F)>,
+}
+
+impl<F> Parked for Waiting<F>
+where
+    F: FnOnce(&mut Call<'_>, ProduceRequest, Validated) -> Answer<ProduceResponse> + Send + 'static,
+{
+    type Response = ProduceResponse;
+
+    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<ProduceResponse> {
+        let (Some(ticket), Some((request, mut validated, append))) =
+            (call.ticket(), self.rest.take())
+        else {
+            return Progress::Handled(Answer::Close);
+        };
+        call.node.known_schemas().wait(ticket);
+        if !validated.judge(call, self.since) && !matches!(wake, Wake::Deadline) {
+            self.rest = Some((request, validated, append));
+            return Progress::Waits;
+        }
+        self.retire(call.node, ticket);
+        Progress::Handled(append(call, request, validated))
+    }
+
+    fn retire(&mut self, node: &Node, ticket: Ticket) {
+        node.known_schemas().stop_waiting(ticket);
+    }
+}

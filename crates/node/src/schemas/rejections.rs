@@ -1,0 +1,85 @@
+//! Counts the records that schema validation has rejected, for the metrics and the log.
+
+use headwater_metadata::image::Image;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A topic's rejections of one reason get one log line in so many ms.
+const LOG_EVERY_MS: u64 = 60_000;
+
+/// Why a batch was rejected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RejectionReason {
+    /// A record names no registered schema.
+    Invalid,
+    /// The broker could not ask a registry.
+    Unavailable,
+}
+
+/// The rejections of a topic for one reason.
+#[derive(Clone, Debug)]
+pub struct Rejection {
+    /// The topic.
+    pub topic: Arc<str>,
+    /// The reason.
+    pub reason: RejectionReason,
+    /// All records of the rejected batches.
+    pub records: u64,
+    /// Those since the last log line.
+    pub unlogged: u64,
+    /// The producer of the last batch.
+    pub client: String,
+    /// The message that it got.
+    pub message: String,
+    next_log_ms: u64,
+}
+
+/// All rejections since the start, of the topics that still exist.
+#[derive(Default)]
+pub struct Rejections(Mutex<BTreeMap<(Arc<str>, RejectionReason), Rejection>>);
+
+impl Rejections {
+    pub(crate) fn add(
+        &self,
+        (topic, reason): (&Arc<str>, RejectionReason),
+        records: u64,
+        client: String,
+        message: &str,
+    ) {
+        let mut all = self.0.lock();
+        let one = all.entry((Arc::clone(topic), reason)).or_insert_with(|| Rejection {
+            topic: Arc::clone(topic),
+            reason,
+            records: 0,
+            unlogged: 0,
+            client: String::new(),
+            message: String::new(),
+            next_log_ms: 0,
+        });
+        one.records += records;
+        one.unlogged += records;
+        (one.client, one.message) = (client, message.to_owned());
+    }
+
+    /// For the metrics.
+    pub fn all(&self) -> Vec<Rejection> {
+        self.0.lock().values().cloned().collect()
+    }
+
+    /// Those that are due for a log line. With `u64::MAX` for the time, all are.
+    pub fn take_due(&self, now_ms: u64) -> Vec<Rejection> {
+        let mut all = self.0.lock();
+        let due = all.values_mut().filter(|one| one.unlogged > 0 && one.next_log_ms <= now_ms);
+        due.map(|one| {
+            let taken = one.clone();
+            (one.unlogged, one.next_log_ms) = (0, now_ms.saturating_add(LOG_EVERY_MS));
+            taken
+        })
+        .collect()
+    }
+
+    pub(crate) fn forget_deleted(&self, image: &Image) {
+        self.0.lock().retain(|(topic, _), one| one.unlogged > 0 || image.topic_id(topic).is_some());
+    }
+}
