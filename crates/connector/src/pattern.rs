@@ -103,6 +103,8 @@ fn unsupported(what: &str) -> String {
 fn translate(pattern: &str) -> Result<(String, Option<&'static str>), String> {
     let (mut out, mut rest, mut difference) = (String::new(), pattern, None);
     let (mut class_depth, mut is_unicode) = (0_usize, false);
+    // The flag at the start of each open group. It returns when the group ends.
+    let mut outer_flags = Vec::new();
     while let Some(next) = rest.chars().next() {
         rest = rest.strip_prefix(next).unwrap_or_default();
         match next {
@@ -153,6 +155,9 @@ fn translate(pattern: &str) -> Result<(String, Option<&'static str>), String> {
                 let after =
                     group.trim_start_matches(|it: char| it.is_ascii_alphabetic() || it == '-');
                 let flags = group.strip_suffix(after).unwrap_or_default();
+                // The flags of `(?u)` hold until the end of the group around it.
+                let only_sets_flags = !flags.is_empty() && after.starts_with(')');
+                outer_flags.push((!only_sets_flags).then_some(is_unicode));
                 if flags.chars().any(|flag| !"ims-".contains(flag)) {
                     difference = Some("a flag other than i, m and s");
                 }
@@ -163,6 +168,9 @@ fn translate(pattern: &str) -> Result<(String, Option<&'static str>), String> {
                     rest = after;
                     continue;
                 }
+            }
+            ')' if class_depth == 0 => {
+                is_unicode = outer_flags.pop().flatten().unwrap_or(is_unicode)
             }
             _ if class_depth == 0 && !next.is_ascii() && !is_unicode => {
                 out += &format!("(?-i:{next})");
@@ -196,6 +204,10 @@ mod tests {
             ("(?i)ä+", "Ä", false),
             ("(?iu)ä+", "Ä", true),
             ("(?i-u:ä)", "Ä", false),
+            ("(?i)(?u:ä)ö", "Äö", true),
+            ("(?i)(?u:ä)ö", "ÄÖ", false),
+            ("(?i)((?u)ä)ö", "ÄÖ", false),
+            ("(?iu)(ä)ö", "ÄÖ", true),
             (r"(?u)\p{L}+", "größe", true),
             (r"gr\b.\B.e", "größe", true),
             (r"a\bb", "ab", false),
