@@ -19,6 +19,11 @@ struct Id {
     id: i32,
 }
 
+#[derive(Deserialize)]
+struct Holder {
+    subject: String,
+}
+
 impl RegistryClient {
     /// The names of the contexts. The default context is `.`.
     pub async fn contexts(&self) -> Outcome<Vec<String>> {
@@ -87,18 +92,14 @@ impl RegistryClient {
         id: i32,
         deleted: Deleted,
     ) -> Outcome<Vec<String>> {
-        #[derive(Deserialize)]
-        struct Holder {
-            subject: String,
-        }
-        // Karapace has this call, and may lack `/schemas/ids/ID/subjects`.
-        let mut path = format!("/schemas/ids/{id}/versions{}", query(deleted));
-        if !subject.is_empty() {
-            path = format!("{path}&subject={}", encoded(subject));
-        }
-        let holders: Vec<Holder> = self.get(&path).await?;
-        let subjects: BTreeSet<_> = holders.into_iter().map(|holder| holder.subject).collect();
-        Ok(subjects.into_iter().collect())
+        self.get(&holders_path(subject, id, deleted)).await.map(names_of)
+    }
+
+    /// As [`subjects_of`](Self::subjects_of) with deleted versions. While the registry is down, its last answer counts.
+    #[doc(hidden)]
+    pub async fn last_subjects_of(&self, subject: &str, id: i32) -> Outcome<Vec<String>> {
+        let answer = self.get_or_last(&holders_path(subject, id, Deleted::Included)).await?;
+        Vec::<Holder>::deserialize(&*answer).map(names_of).map_err(|error| self.unexpected(&error))
     }
 
     /// The first of `subjects` that has a version with this GUID. The API lists no subjects for a GUID.
@@ -185,11 +186,7 @@ impl RegistryClient {
         if let Some(level) = members.remove("compatibilityLevel") {
             members.insert("compatibility".to_owned(), level);
         }
-        let unknown = |error: serde_json::Error| RegistryError::Answer {
-            url: self.urls().join(","),
-            reason: error.to_string(),
-        };
-        serde_json::from_value(members.into()).map_err(unknown)
+        serde_json::from_value(members.into()).map_err(|error| self.unexpected(&error))
     }
 
     /// Changes the settings that `config` has, and keeps the others.
@@ -254,6 +251,10 @@ impl RegistryClient {
         self.call(method, path, body).await.map(|IgnoredAny| ())
     }
 
+    fn unexpected(&self, error: &serde_json::Error) -> RegistryError {
+        RegistryError::Answer { url: self.urls().join(","), reason: error.to_string() }
+    }
+
     fn normalize(&self) -> String {
         format!("normalize={}", self.0.settings.normalizes)
     }
@@ -266,6 +267,17 @@ fn body(schema: &Definition) -> Value {
         members.remove("schemaType");
     }
     body
+}
+
+/// Karapace has this call, and may lack `/schemas/ids/ID/subjects`.
+fn holders_path(subject: &str, id: i32, deleted: Deleted) -> String {
+    let path = format!("/schemas/ids/{id}/versions{}", query(deleted));
+    if subject.is_empty() { path } else { format!("{path}&subject={}", encoded(subject)) }
+}
+
+fn names_of(holders: Vec<Holder>) -> Vec<String> {
+    let subjects: BTreeSet<_> = holders.into_iter().map(|holder| holder.subject).collect();
+    subjects.into_iter().collect()
 }
 
 pub(crate) fn id_path(subject: &str, id: i32) -> String {

@@ -5,8 +5,8 @@
 use crate::cache::Cache;
 use crate::error::RegistryError;
 use crate::limits::{ANSWER_BYTES_MAX, MESSAGE_CHARS_MAX};
+use crate::renewal::LastAnswer;
 use crate::resolve::Resolved;
-use crate::rules::KnownConfig;
 use crate::settings::{self, Settings};
 use headwater_client::ConfigError;
 use headwater_client::http::{Call, Response, ServiceClient};
@@ -30,8 +30,8 @@ pub(crate) struct Shared {
     pub settings: Settings,
     /// By the subject of the lookup. Entries do not expire, so a known id works while the registry is down.
     pub schemas: Cache<SchemaId, Arc<Resolved>>,
-    /// By subject.
-    pub configs: Cache<(), KnownConfig>,
+    /// By path.
+    pub answers: Cache<(), LastAnswer>,
     /// The names of the rules that the log has a warning about, by subject.
     pub reported: Cache<String, ()>,
 }
@@ -74,8 +74,8 @@ impl RegistryClient {
 
     fn of(settings: Settings) -> Self {
         let most = settings.cached_max;
-        let (schemas, configs, reported) = (Cache::new(most), Cache::new(most), Cache::new(most));
-        Self(Arc::new(Shared { settings, schemas, configs, reported }))
+        let (schemas, answers, reported) = (Cache::new(most), Cache::new(most), Cache::new(most));
+        Self(Arc::new(Shared { settings, schemas, answers, reported }))
     }
 
     /// Whether [`from_properties`](Self::from_properties) reads a setting of this name.

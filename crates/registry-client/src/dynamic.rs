@@ -330,6 +330,21 @@ impl RecordWriter {
         Self::new(id, &registry.writable_id(subject, id).await?, message)
     }
 
+    /// As [`with_id_in`](Self::with_id_in), with the subject of a topic's keys or values.
+    pub async fn with_id_for(
+        registry: &RegistryClient,
+        topic: &str,
+        part: Part,
+        id: i32,
+        message: Option<&str>,
+    ) -> Result<Self, RegistryError> {
+        let subject = match registry.0.settings.subjects(part).subject(topic, part, message) {
+            Ok(subject) => subject,
+            Err(_) => registry.subject_for(topic, part, SchemaId::Id(id), Bytes::new()).await?,
+        };
+        Self::with_id_in(registry, &subject, id, message).await
+    }
+
     /// A writer with a version that the registry has given.
     pub async fn with_version(
         registry: &RegistryClient,

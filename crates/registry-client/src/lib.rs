@@ -34,6 +34,7 @@ mod dynamic;
 mod error;
 mod limits;
 mod model;
+mod renewal;
 mod resolve;
 mod rules;
 mod settings;

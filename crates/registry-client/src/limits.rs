@@ -20,7 +20,7 @@ pub const RETRIES: u32 = 3;
 pub const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// Confluent's default of `retries.max.wait.ms`.
 pub const RETRY_PAUSE_MAX: Duration = Duration::from_secs(20);
-/// A new writer waits so long for a subject's config if the client has an earlier answer.
+/// The client waits so long for a subject's config or a schema's subjects if it has an earlier answer.
 pub const RENEWAL_TIME_MAX: Duration = Duration::from_secs(2);
-/// After such a wait in vain, new writers use the earlier answer for so long.
+/// After such a wait in vain, it uses the earlier answer for so long.
 pub const RENEWAL_PAUSE: Duration = Duration::from_secs(15);

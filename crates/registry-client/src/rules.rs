@@ -6,7 +6,6 @@
 use crate::calls::scoped;
 use crate::client::RegistryClient;
 use crate::error::{RegistryError, offered};
-use crate::limits::{RENEWAL_PAUSE, RENEWAL_TIME_MAX};
 use crate::model::{Definition, Deleted, Registered, Version};
 use headwater_formats::framing::SchemaId;
 use headwater_schemas::ParsedSchema;
@@ -14,7 +13,6 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use tokio::time::{Instant, timeout};
 
 type Outcome<T> = Result<T, RegistryError>;
 
@@ -22,14 +20,6 @@ type Outcome<T> = Result<T, RegistryError>;
 const DOMAIN: &str = "domainRules";
 /// The rules that work on a record's bytes.
 const ENCODING: &str = "encodingRules";
-
-/// The last answer about the config of a subject.
-#[derive(Clone)]
-pub(crate) struct KnownConfig {
-    config: Arc<Value>,
-    /// The time of the last renewal, if that has failed.
-    failed_at: Option<Instant>,
-}
 
 impl RegistryClient {
     /// The schema with this id, for a writer of `subject`.
@@ -136,21 +126,8 @@ impl RegistryClient {
     /// The config that applies to the subject, or null. While the registry is down, its last answer counts.
     async fn config_for_writer(&self, subject: &str) -> Outcome<Arc<Value>> {
         let path = scoped("config", Some(subject).filter(|it| !it.is_empty()));
-        let path = format!("{path}?defaultToGlobal=true");
-        let ask = async {
-            let config = offered(self.get::<Value>(&path).await)?.unwrap_or_default();
-            Ok::<_, RegistryError>(KnownConfig { config: config.into(), failed_at: None })
-        };
-        let known = match self.0.configs.get(subject, &()) {
-            None => ask.await?,
-            Some(known) if known.failed_at.is_some_and(|at| at.elapsed() < RENEWAL_PAUSE) => known,
-            Some(known) => match timeout(RENEWAL_TIME_MAX, ask).await {
-                Ok(Ok(renewed)) => renewed,
-                Ok(Err(error)) if !error.is_retriable() => return Err(error),
-                _ => KnownConfig { failed_at: Some(Instant::now()), ..known },
-            },
-        };
-        Ok(self.0.configs.keep(subject, (), known).config)
+        let config = self.get_or_last(&format!("{path}?defaultToGlobal=true")).await;
+        offered(config).map(Option::unwrap_or_default)
     }
 }
 

@@ -25,6 +25,7 @@ headwater_settings::table! {
     POOL = text("bearer.auth.identity.pool.id");
     CLUSTER = text("bearer.auth.logical.cluster");
     TOKEN = text("bearer.auth.token");
+    CONTEXTS = text("context.name.strategy");
     CONNECT_TIMEOUT = number("http.connect.timeout.ms", 0, U32_MAX);
     READ_TIMEOUT = number("http.read.timeout.ms", 0, U32_MAX);
     KEY_STRATEGY = text("key.subject.name.strategy").or("TopicNameStrategy");
@@ -108,6 +109,14 @@ pub(crate) fn reads(name: &str) -> bool {
 impl Settings {
     pub fn new(properties: impl Iterator<Item = (String, String)>) -> Result<Self, ConfigError> {
         let given = check(properties)?;
+        // Without its Java class the client would read and write in another context.
+        if given
+            .get(CONTEXTS)
+            .is_some_and(|it| !it.is_empty() && !it.ends_with("NullContextNameStrategy"))
+        {
+            let fix = "end the registry's URL with /contexts/.NAME";
+            return Err(ConfigError::not_supported(CONTEXTS.name, fix));
+        }
         let login = login(&given)?;
         let urls = given.given().get("url").filter(|urls| !urls.is_empty());
         let urls = urls.ok_or_else(|| ConfigError::value(URL, "", "the registry's URL"))?;
@@ -262,6 +271,7 @@ mod tests {
             "basic.auth.credentials.source=USER_INFO",
             "basic.auth.credentials.source=SASL_INHERIT",
             "bearer.auth.client.secret=hunter2",
+            "context.name.strategy=com.example.ByRegion",
             "bearer.auth.token=hunter2 basic.auth.user.info=u:hunter2",
         ] {
             let error = read(&format!("schema.registry.url=http://a:1 {line}")).err().expect(line);

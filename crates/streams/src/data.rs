@@ -1,7 +1,7 @@
 //! Keys and values: their traits, the keys of windows, and helpers for Java's byte formats.
 
 use crate::error::{Flow, TaskError};
-use crate::typed::{Deserialize, Encoded, FormatError, Serialize};
+use crate::typed::{Deserialize, Encoded, FormatError, Part, Serialize};
 
 /// A key or a value that passes between operators.
 pub trait Item: Clone + Send + 'static {}
@@ -79,6 +79,19 @@ impl<'a, K: Deserialize<'a>> Deserialize<'a> for Windowed<K> {
         let (key, start) = split_time(<&[u8]>::deserialize(bytes)?)?;
         Ok(Self { key: K::deserialize(Some(key))?, start, end: i64::MAX })
     }
+
+    fn deserialize_in(
+        topic: &str,
+        part: Part,
+        bytes: Option<&'a [u8]>,
+    ) -> Result<Self, FormatError> {
+        let Windowed { key, start, end } = Windowed::<&[u8]>::deserialize(bytes)?;
+        Ok(Self { key: K::deserialize_in(topic, part, Some(key))?, start, end })
+    }
+
+    fn expect_bytes_of(topic: &str, part: Part) {
+        K::expect_bytes_of(topic, part);
+    }
 }
 
 /// A key in a session, with the bytes of `SessionWindowedSerializer`.
@@ -113,6 +126,19 @@ impl<'a, K: Deserialize<'a>> Deserialize<'a> for InSession<K> {
         let (rest, start) = split_time(<&[u8]>::deserialize(bytes)?)?;
         let (key, end) = split_time(rest)?;
         Ok(Self { key: K::deserialize(Some(key))?, start, end })
+    }
+
+    fn deserialize_in(
+        topic: &str,
+        part: Part,
+        bytes: Option<&'a [u8]>,
+    ) -> Result<Self, FormatError> {
+        let InSession { key, start, end } = InSession::<&[u8]>::deserialize(bytes)?;
+        Ok(Self { key: K::deserialize_in(topic, part, Some(key))?, start, end })
+    }
+
+    fn expect_bytes_of(topic: &str, part: Part) {
+        K::expect_bytes_of(topic, part);
     }
 }
 

@@ -1,6 +1,6 @@
 //! From the bytes of a record to a value.
 
-use super::FormatError;
+use super::{FormatError, Part};
 use bytes::Bytes;
 
 /// Something that the key or the value of a record can be read as. It may borrow from the record.
@@ -20,6 +20,25 @@ pub trait Deserialize<'a>: Sized {
     /// # Errors
     /// The bytes are not in the format.
     fn deserialize(bytes: Option<&'a [u8]>) -> Result<Self, FormatError>;
+
+    /// Reads the key or the value of a record of `topic`. Consumers and streams call this.
+    ///
+    /// A type that wraps another one must pass the topic on, because it can decide which schema an id names.
+    ///
+    /// # Errors
+    /// The bytes are not in the format.
+    fn deserialize_in(
+        topic: &str,
+        part: Part,
+        bytes: Option<&'a [u8]>,
+    ) -> Result<Self, FormatError> {
+        let _ = (topic, part);
+        Self::deserialize(bytes)
+    }
+
+    /// Announces that `deserialize` will get unchanged bytes of this topic, from the store of a global table.
+    #[doc(hidden)]
+    fn expect_bytes_of(_topic: &str, _part: Part) {}
 }
 
 fn present(bytes: Option<&[u8]>) -> Result<&[u8], FormatError> {
@@ -105,5 +124,17 @@ impl<'a, T: Deserialize<'a>> Deserialize<'a> for Option<T> {
             None => Ok(None),
             Some(_) => T::deserialize(bytes).map(Some),
         }
+    }
+
+    fn deserialize_in(
+        topic: &str,
+        part: Part,
+        bytes: Option<&'a [u8]>,
+    ) -> Result<Self, FormatError> {
+        bytes.map(|_| T::deserialize_in(topic, part, bytes)).transpose()
+    }
+
+    fn expect_bytes_of(topic: &str, part: Part) {
+        T::expect_bytes_of(topic, part);
     }
 }

@@ -165,7 +165,8 @@ impl Record {
     /// # Errors
     /// The key is not in the type's format. The error holds the record.
     pub fn key_as<'a, K: Deserialize<'a>>(&'a self) -> Result<K, Unreadable> {
-        K::deserialize(self.key()).map_err(|cause| Unreadable::new(self, Part::Key, cause))
+        K::deserialize_in(self.topic(), Part::Key, self.key())
+            .map_err(|cause| Unreadable::new(self, Part::Key, cause))
     }
 
     /// The value as a type; it may borrow from the record.
@@ -173,7 +174,8 @@ impl Record {
     /// # Errors
     /// The value is not in the type's format. The error holds the record.
     pub fn value_as<'a, V: Deserialize<'a>>(&'a self) -> Result<V, Unreadable> {
-        V::deserialize(self.value()).map_err(|cause| Unreadable::new(self, Part::Value, cause))
+        V::deserialize_in(self.topic(), Part::Value, self.value())
+            .map_err(|cause| Unreadable::new(self, Part::Value, cause))
     }
 
     /// Key and value for keeps, without copying them.

@@ -3,10 +3,12 @@
 //! Writing never waits, because `install` has found the id. Reading blocks its thread once for each new id, as Java's
 //! deserializers do. Only a fault of the record itself gives an error that a reader may skip.
 
-use super::{Outcome, SchemaCodec, Target};
+use super::{Convert, Outcome, SchemaCodec, Target, Writer};
 use crate::error::RegistryError;
+use crate::model::name_of;
 use crate::settings::SubjectStrategy;
-use headwater_client::typed::{Deserialize, Encoded, FormatError};
+use headwater_client::typed::{Deserialize, Encoded, FormatError, Part};
+use headwater_formats::framing::SchemaId;
 use headwater_schemas::SchemaType;
 use parking_lot::RwLock;
 use std::any::{Any, TypeId, type_name};
@@ -17,6 +19,9 @@ use std::sync::Arc;
 type Key = (TypeId, SchemaType);
 
 static CODECS: RwLock<BTreeMap<Key, Arc<dyn Any + Send + Sync>>> = RwLock::new(BTreeMap::new());
+
+/// The topics of each type's global tables. Their stores hold the ids of other writers, and are read without the topic.
+static STORED: RwLock<BTreeMap<Key, Vec<(String, Part)>>> = RwLock::new(BTreeMap::new());
 
 struct Ready<T> {
     codec: SchemaCodec<T>,
@@ -91,18 +96,66 @@ pub(super) fn serialize<T: 'static>(
     Ok(ready.codec.write(&ready.target, value)?.into())
 }
 
+/// `topic` is empty for the bytes of a store or of an internal topic.
 pub(super) fn deserialize<T: 'static>(
     schema_type: SchemaType,
+    topic: &str,
+    part: Part,
     bytes: Option<&[u8]>,
 ) -> Result<T, FormatError> {
     let payload = <&[u8]>::deserialize(bytes)?;
-    let codec = &ready::<T>(schema_type)?.codec;
-    let (key, body) = codec.split(payload, None)?;
-    let convert = match codec.readings.get("", &key) {
+    let ready = ready::<T>(schema_type)?;
+    let codec = &ready.codec;
+    let (writer, body) = codec.split(part, payload, None)?;
+    let convert = match codec.readings.get(topic, &writer) {
         Some(convert) => convert,
-        None => wait(codec.reading(key))?,
+        None if topic.is_empty() => wait(ready.stored_reading(writer))?,
+        None => wait(codec.reading(topic, &codec.subject_to_read(topic, part), writer))?,
     };
     Ok(codec.format.read(convert(body)?)?)
+}
+
+pub(super) fn expect_bytes_of<T: 'static>(schema_type: SchemaType, topic: &str, part: Part) {
+    let (mut stored, source) = (STORED.write(), (topic.to_owned(), part));
+    let sources = stored.entry((TypeId::of::<T>(), schema_type)).or_default();
+    if !sources.contains(&source) {
+        sources.push(source);
+    }
+}
+
+impl<T: 'static> Ready<T> {
+    /// Such bytes come from this codec, or from the topic of a global table. All that have the id must agree on its schema.
+    async fn stored_reading(&self, writer: Writer) -> Outcome<Convert> {
+        let Self { codec, target } = self;
+        let key = (TypeId::of::<T>(), codec.own.schema.schema_type());
+        let sources = STORED.read().get(&key).cloned().unwrap_or_default();
+        let SchemaId::Id(id) = writer.1 else {
+            return codec.reading("", &target.subject, writer).await;
+        };
+        let mut holding = Vec::new();
+        if id == target.id {
+            holding.push(target.subject.clone());
+        }
+        for (topic, part) in sources {
+            let subject = codec.subject_to_read(&topic, part);
+            let holders = codec.registry.holders(&subject, id).await?;
+            if holders.iter().any(|holder| name_of(holder) == subject) {
+                holding.push(subject);
+            }
+        }
+        let subject = holding.first().unwrap_or(&target.subject);
+        for other in holding.iter().skip(1) {
+            let first = codec.registry.schema_in(subject, writer.1).await?;
+            if first.canonical() != codec.registry.schema_in(other, writer.1).await?.canonical() {
+                return Err(RegistryError::Schema(format!(
+                    "the id {id} names one schema under {subject} and another under {other}, and a store of {} \
+                     may hold both: give the global table a type of its own",
+                    type_name::<T>()
+                )));
+            }
+        }
+        codec.reading("", subject, writer).await
+    }
 }
 
 /// Runs a call on a thread of its own, because the caller's thread may be driving a runtime.
@@ -141,7 +194,20 @@ macro_rules! through_installed_codec {
             fn deserialize(
                 bytes: Option<&[u8]>,
             ) -> Result<Self, headwater_client::typed::FormatError> {
-                super::installed::deserialize($schema_type, bytes).map(Self)
+                let part = headwater_client::typed::Part::Value;
+                super::installed::deserialize($schema_type, "", part, bytes).map(Self)
+            }
+
+            fn deserialize_in(
+                topic: &str,
+                part: headwater_client::typed::Part,
+                bytes: Option<&[u8]>,
+            ) -> Result<Self, headwater_client::typed::FormatError> {
+                super::installed::deserialize($schema_type, topic, part, bytes).map(Self)
+            }
+
+            fn expect_bytes_of(topic: &str, part: headwater_client::typed::Part) {
+                super::installed::expect_bytes_of::<T>($schema_type, topic, part);
             }
         }
 

@@ -33,6 +33,9 @@ type Outcome<T> = Result<T, RegistryError>;
 /// Turns a body of one schema into a body of another.
 type Convert = Arc<dyn Fn(Bytes) -> Outcome<Bytes> + Send + Sync>;
 
+/// Names the writer's schema within one topic: whether it is of a key, its id, and Protobuf's message indexes.
+type Writer = (bool, SchemaId, Vec<u32>);
+
 /// The bodies of one type in its own schema.
 trait Format<T>: Send + Sync {
     fn write(&self, value: &T, out: &mut Vec<u8>) -> Outcome<()>;
@@ -59,13 +62,15 @@ struct Own {
 
 /// The way to write the records of one topic.
 struct Target {
+    subject: String,
+    id: i32,
     prefix: Vec<u8>,
     form: BodyForm,
     /// `None` if the records name the type's own schema.
     convert: Option<Convert>,
 }
 
-/// Writes and reads one type with the schemas of a registry. It asks the registry once for each topic and each id.
+/// Writes and reads one type with the schemas of a registry. It asks the registry once for each topic, and for each id there.
 ///
 /// `Avro::codec` and `Proto::codec` make one. Its defaults come from the properties of the [`RegistryClient`].
 pub struct SchemaCodec<T> {
@@ -76,8 +81,8 @@ pub struct SchemaCodec<T> {
     subjects: Option<SubjectStrategy>,
     writer_schema: WriterSchema,
     targets: Cache<(), Arc<Target>>,
-    /// The registry's client may drop a schema that is still here.
-    readings: Cache<(SchemaId, Vec<u32>), Convert>,
+    /// By topic. The registry's client may drop a schema that is still here.
+    readings: Cache<Writer, Convert>,
 }
 
 impl<T> SchemaCodec<T> {
@@ -98,23 +103,24 @@ impl<T> SchemaCodec<T> {
     /// Serves keys instead of values.
     #[must_use]
     pub fn for_keys(self) -> Self {
-        Self { part: Part::Key, ..self.without_targets() }
+        Self { part: Part::Key, ..self.without_caches() }
     }
 
     /// Chooses how subjects are named.
     #[must_use]
     pub fn subjects(self, strategy: SubjectStrategy) -> Self {
-        Self { subjects: Some(strategy), ..self.without_targets() }
+        Self { subjects: Some(strategy), ..self.without_caches() }
     }
 
     /// Chooses the schema that written records name.
     #[must_use]
     pub fn writer_schema(self, writer_schema: WriterSchema) -> Self {
-        Self { writer_schema, ..self.without_targets() }
+        Self { writer_schema, ..self.without_caches() }
     }
 
-    fn without_targets(self) -> Self {
-        Self { targets: Cache::new(self.registry.0.settings.cached_max), ..self }
+    fn without_caches(self) -> Self {
+        let most = self.registry.0.settings.cached_max;
+        Self { targets: Cache::new(most), readings: Cache::new(most), ..self }
     }
 
     /// The framed bytes of a value for a topic.
@@ -126,11 +132,11 @@ impl<T> SchemaCodec<T> {
         self.write(&target, value)
     }
 
-    /// Reads a payload of any compatible schema. Null gives `None`.
+    /// As [`decode_in`](Self::decode_in) without a topic and a header. It finds ids only in the context of the
+    /// registry's URL.
     ///
     /// # Errors
-    /// The record is bad ([`RegistryError::is_bad_record`]), or the registry has failed. In the second case the record
-    /// may be good, and the caller should try again.
+    /// As [`decode_in`](Self::decode_in).
     pub async fn decode(&self, payload: Option<&[u8]>) -> Result<Option<T>, RegistryError> {
         self.decode_with_header(payload, None).await
     }
@@ -149,34 +155,64 @@ impl<T> SchemaCodec<T> {
         payload: Option<&[u8]>,
         header: Option<&[u8]>,
     ) -> Result<Option<T>, RegistryError> {
+        self.decode_in("", payload, header).await
+    }
+
+    /// Reads a payload from `topic`, of any compatible schema. Null gives `None`.
+    ///
+    /// The topic's subject chooses the context of the id. `header` is the value of the record's [`header`](Self::header).
+    ///
+    /// # Errors
+    /// The record is bad ([`RegistryError::is_bad_record`]), or the registry has failed. In the second case the record
+    /// may be good, and the caller should try again.
+    pub async fn decode_in(
+        &self,
+        topic: &str,
+        payload: Option<&[u8]>,
+        header: Option<&[u8]>,
+    ) -> Result<Option<T>, RegistryError> {
         let Some(payload) = payload else { return Ok(None) };
-        let (key, body) = self.split(payload, header)?;
-        let convert = match self.readings.get("", &key) {
+        let (writer, body) = self.split(self.part, payload, header)?;
+        let convert = match self.readings.get(topic, &writer) {
             Some(convert) => convert,
-            None => self.reading(key).await?,
+            None => self.reading(topic, &self.subject_to_read(topic, self.part), writer).await?,
         };
         self.format.read(convert(body)?).map(Some)
     }
 
-    fn split(
-        &self,
-        payload: &[u8],
-        header: Option<&[u8]>,
-    ) -> Outcome<((SchemaId, Vec<u32>), Bytes)> {
+    fn split(&self, part: Part, payload: &[u8], header: Option<&[u8]>) -> Outcome<(Writer, Bytes)> {
         let frame = Frame::read(Bytes::copy_from_slice(payload), header)?;
         let id = frame.id;
-        frame.split(&self.own.schema).map(|(indexes, body)| ((id, indexes), body))
+        frame
+            .split(&self.own.schema)
+            .map(|(indexes, body)| ((part == Part::Key, id, indexes), body))
     }
 
-    async fn reading(&self, key: (SchemaId, Vec<u32>)) -> Outcome<Convert> {
-        let writer = self.registry.schema(key.0).await?;
-        let convert =
-            self.check_type(&writer).and_then(|()| self.format.reading(&self.own, &writer, &key.1));
+    fn strategy(&self, part: Part) -> SubjectStrategy {
+        self.subjects.unwrap_or(self.registry.0.settings.subjects(part))
+    }
+
+    /// It is empty if the strategy lacks the topic or the name.
+    fn subject_to_read(&self, topic: &str, part: Part) -> String {
+        match self.strategy(part) {
+            strategy if topic.is_empty() && strategy != SubjectStrategy::RecordName => {
+                String::new()
+            }
+            strategy => strategy.subject(topic, part, self.own.name.as_deref()).unwrap_or_default(),
+        }
+    }
+
+    async fn reading(&self, topic: &str, subject: &str, writer: Writer) -> Outcome<Convert> {
+        let (id, indexes) = (writer.1, &writer.2);
+        let schema = self.registry.schema_in(subject, id).await?;
+        let convert = self
+            .check_type(&schema)
+            .and_then(|()| self.format.reading(&self.own, &schema, indexes));
         let convert = convert.map_err(|error| {
-            RegistryError::Record(format!("schema {} cannot be read: {error}", key.0))
+            RegistryError::Record(format!("schema {id} cannot be read: {error}"))
         })?;
-        let form = BodyForm::of(&writer);
-        Ok(self.readings.keep("", key, Arc::new(move |body| convert(form.for_codec(body)))))
+        let form = BodyForm::of(&schema);
+        Ok(self.readings.keep(topic, writer, Arc::new(move |body| convert(form.for_codec(body)))))
     }
 
     fn check_type(&self, other: &ParsedSchema) -> Outcome<()> {
@@ -203,8 +239,8 @@ impl<T> SchemaCodec<T> {
         if let Some(target) = self.targets.get(topic, &()) {
             return Ok(target);
         }
-        let strategy = self.subjects.unwrap_or(self.registry.0.settings.subjects(self.part));
-        let subject = strategy.subject(topic, self.part, self.own.name.as_deref())?;
+        let subject =
+            self.strategy(self.part).subject(topic, self.part, self.own.name.as_deref())?;
         let target = self.target_in(&subject).await?;
         Ok(self.targets.keep(topic, (), target.into()))
     }
@@ -236,7 +272,7 @@ impl<T> SchemaCodec<T> {
             .transpose()
             .map_err(unfit)?;
         let prefix = prefix(id, codec.as_ref().and_then(|codec| codec.indexes()));
-        Ok(Target { prefix, convert, form: BodyForm::of(schema) })
+        Ok(Target { subject: subject.to_owned(), id, prefix, convert, form: BodyForm::of(schema) })
     }
 
     /// Each import has the subject of its own name, as with Confluent's serializers.

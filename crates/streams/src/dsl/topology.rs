@@ -6,6 +6,7 @@ use crate::error::{Flow, OnError, TaskError, TopologyError};
 use crate::graph::{Node, Plan, Role, Step, step, wrong_type};
 use crate::store::StoreKind;
 use crate::task::Slot;
+use crate::typed::Part;
 use std::any::TypeId;
 use std::fmt;
 use std::sync::Arc;
@@ -24,7 +25,9 @@ impl Topology {
     /// Reads a topic. If a key or a value can be null, its type must be an `Option`.
     pub fn stream<K: Data, V: Data>(&mut self, topic: &str) -> Stream<K, V> {
         let shared_as = Some(TypeId::of::<(K, V)>());
-        Stream::new(self.source(topic, Node { shared_as, ..Node::new("", read::<K, V>(None)) }))
+        Stream::new(
+            self.source(topic, Node { shared_as, ..Node::new("", read_input::<K, V>(topic)) }),
+        )
     }
 
     /// Reads a topic, and takes each timestamp (milliseconds since 1970) from the record.
@@ -33,12 +36,18 @@ impl Topology {
         topic: &str,
         time: impl Fn(&K, &V) -> i64 + Send + Sync + 'static,
     ) -> Stream<K, V> {
-        Stream::new(self.source(topic, read_with_time(move |key, value, _| time(key, value))))
+        Stream::new(
+            self.source(topic, read_with_time(topic, move |key, value, _| time(key, value))),
+        )
     }
 
     /// Reads a topic as the latest value of each key. A null value deletes its key.
     pub fn table<K: Data, V: Data>(&mut self, topic: &str, store: impl Into<Store>) -> Table<K, V> {
-        self.table_from(topic, store.into(), Node::new("", read::<Option<K>, Option<V>>(None)))
+        self.table_from(
+            topic,
+            store.into(),
+            Node::new("", read_input::<Option<K>, Option<V>>(topic)),
+        )
     }
 
     /// As [`table`](Self::table), with timestamps from the records. A deletion keeps its own.
@@ -48,7 +57,7 @@ impl Topology {
         store: impl Into<Store>,
         time: impl Fn(&K, &V) -> i64 + Send + Sync + 'static,
     ) -> Table<K, V> {
-        let source = read_with_time(move |key: &Option<K>, value: &Option<V>, own| {
+        let source = read_with_time(topic, move |key: &Option<K>, value: &Option<V>, own| {
             key.as_ref().zip(value.as_ref()).map_or(own, |(key, value)| time(key, value))
         });
         self.table_from(topic, store.into(), source)
@@ -70,6 +79,8 @@ impl Topology {
         topic: &str,
         store: impl Into<Store>,
     ) -> GlobalTable<K, V> {
+        K::expect_bytes_of(topic, Part::Key);
+        V::expect_bytes_of(topic, Part::Value);
         let source = self.source(topic, Node::default());
         let store = store.into().add::<K, V>(&source, "", StoreKind::KeyValue);
         let place = source.child(Node::named(source.name("KTABLE-SOURCE")).with_stores(&[store]));
@@ -128,16 +139,29 @@ impl fmt::Debug for Topology {
     }
 }
 
-fn decode<K: Data, V: Data>(keys: Keys<K>, record: RawRecord<'_>) -> Flow<(K, V)> {
-    let key = decode_key(keys, record.key).map_err(TaskError::bad_key)?;
-    Ok((key, V::deserialize(record.value).map_err(TaskError::bad_value)?))
+/// The topic chooses the context of a schema's id.
+fn decode<K: Data, V: Data>(topic: &str, record: RawRecord<'_>) -> Flow<(K, V)> {
+    let key = K::deserialize_in(topic, Part::Key, record.key).map_err(TaskError::bad_key)?;
+    Ok((key, V::deserialize_in(topic, Part::Value, record.value).map_err(TaskError::bad_value)?))
 }
 
-pub(super) fn read<K: Data, V: Data>(keys: Keys<K>) -> Step {
+fn read_input<K: Data, V: Data>(topic: &str) -> Step {
+    let topic = topic.to_owned();
     step(move |cx, ()| {
-        let pair = decode::<K, V>(keys, cx.origin.record)?;
+        let pair = decode::<K, V>(&topic, cx.origin.record)?;
         cx.accept(cx.time)?;
         cx.forward(pair)
+    })
+}
+
+/// Reads a repartition topic.
+pub(super) fn read<K: Data, V: Data>(keys: Keys<K>) -> Step {
+    step(move |cx, ()| {
+        let record = cx.origin.record;
+        let key = decode_key(keys, record.key).map_err(TaskError::bad_key)?;
+        let value = V::deserialize(record.value).map_err(TaskError::bad_value)?;
+        cx.accept(cx.time)?;
+        cx.forward((key, value))
     })
 }
 
@@ -153,14 +177,16 @@ fn head<P: Send + 'static>(slot: &mut Slot) -> Flow<&mut Option<Head<P>>> {
 }
 
 fn read_with_time<K: Data, V: Data>(
+    topic: &str,
     time: impl Fn(&K, &V, i64) -> i64 + Send + Sync + 'static,
 ) -> Node {
+    let topic = topic.to_owned();
     let take =
         Arc::new(move |slot: &mut Slot, offset, record: RawRecord<'_>| -> Flow<Head<(K, V)>> {
             if let Some(head) = head(slot)?.take().filter(|head| head.offset == offset) {
                 return Ok(head);
             }
-            let pair = decode::<K, V>(None, record)?;
+            let pair = decode::<K, V>(&topic, record)?;
             Ok(Head { offset, time: time(&pair.0, &pair.1, record.timestamp), pair })
         });
     let peek = take.clone();
