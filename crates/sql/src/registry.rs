@@ -49,7 +49,9 @@ impl Remote {
             Error::Registry(format!("the registry at {} does not answer", client.urls().join(",")))
         })?;
         answer.map_err(|error| match error {
-            RegistryError::Refused { status: 409 | 422, .. } => Error::Statement(error.to_string()),
+            RegistryError::Refused { status: 409 | 422, .. } | RegistryError::Rule(_) => {
+                Error::Statement(error.to_string())
+            }
             _ => Error::Registry(error.to_string()),
         })
     }
@@ -61,13 +63,24 @@ fn definition(schema: &ParsedSchema) -> Definition {
 
 impl Registry for Remote {
     fn schema(&self, id: SchemaId) -> Result<Option<ParsedSchema>, Error> {
+        self.schema_in("", id)
+    }
+
+    fn schema_in(&self, subject: &str, id: SchemaId) -> Result<Option<ParsedSchema>, Error> {
+        let subject = subject.to_owned();
         let found = self.call(|client| async move {
-            match client.schema(id).await {
+            Ok(match client.schema_in(&subject, id).await {
                 Err(error) if error.is_bad_record() => Ok(None),
-                found => found.map(Some),
-            }
+                Err(RegistryError::Rule(reason)) => Err(Error::Statement(reason)),
+                found => Ok(Some(found?)),
+            })
         });
-        found.map_err(|error| Error::Registry(error.to_string()))
+        found.map_err(|error| Error::Registry(error.to_string()))?
+    }
+
+    fn check_writable(&self, subject: &str, id: i32) -> Result<(), Error> {
+        let subject = subject.to_owned();
+        self.call(|client| async move { client.writable_id(&subject, id).await.map(drop) })
     }
 
     fn latest(&self, subject: &str) -> Result<Option<(i32, ParsedSchema)>, Error> {
@@ -77,7 +90,7 @@ impl Registry for Remote {
                 Err(error) if error.is_not_found() => return Ok(None),
                 found => found?,
             };
-            Ok(Some((found.id, client.parse(&subject, &found.definition).await?)))
+            Ok(Some((found.id, client.parse(&found.subject, &found.definition).await?)))
         })
     }
 

@@ -24,13 +24,20 @@ macro_rules! names {
 /// Guesses the format of the keys or of the values of one topic. Each record narrows the guess.
 pub struct Guesser {
     registry: Arc<dyn Registry>,
+    subject: String,
     formats: Vec<&'static str>,
 }
 
 impl Guesser {
     /// A guesser that has seen no record.
     pub fn new(registry: Arc<dyn Registry>) -> Self {
-        Self { registry, formats: Vec::new() }
+        Self { registry, subject: String::new(), formats: Vec::new() }
+    }
+
+    /// Looks ids up in the context of this subject.
+    #[must_use]
+    pub fn with_subject(self, subject: String) -> Self {
+        Self { subject, ..self }
     }
 
     /// The formats that fit the records so far, from the likeliest. If a record fits none of them,
@@ -92,7 +99,7 @@ impl Guesser {
     /// The record as JSON, if it starts with the id of a schema that reads it.
     fn framed(&self, bytes: &Bytes) -> Option<(Names, String)> {
         let (id, rest) = split_id(bytes)?;
-        let schema = self.registry.schema(id).ok()??;
+        let schema = self.registry.schema_in(&self.subject, id).ok()??;
         let (names, (indexes, body)) = match schema.schema_type() {
             SchemaType::Protobuf => (names!("PROTOBUF"), framing::read_indexes(&rest).ok()?),
             SchemaType::Json => (names!("JSON_SR"), (Vec::new(), rest)),

@@ -37,7 +37,7 @@ pub fn infer_columns(
         return Ok(None);
     }
     let found = match spec.schema_id {
-        Some(id) => Some((id, schema_by_id(registry, id)?)),
+        Some(id) => Some((id, schema_by_id(registry, &part.subject(topic), id)?)),
         None => registry.latest(&part.subject(topic))?,
     };
     let Some((id, schema)) = found else { return Ok(None) };
@@ -48,9 +48,13 @@ pub fn infer_columns(
     })
 }
 
-pub(crate) fn schema_by_id(registry: &dyn Registry, id: i32) -> Result<ParsedSchema, Error> {
+pub(crate) fn schema_by_id(
+    registry: &dyn Registry,
+    subject: &str,
+    id: i32,
+) -> Result<ParsedSchema, Error> {
     let unknown = || Error::statement(format_args!("the registry has no schema with the id {id}"));
-    registry.schema(SchemaId::Id(id))?.ok_or_else(unknown)
+    registry.schema_in(subject, SchemaId::Id(id))?.ok_or_else(unknown)
 }
 
 /// The codec of the schema `id`, which must have the format of `spec`.

@@ -86,15 +86,16 @@ impl<'a> Layout<'a> {
         if !self.spec.format.has_registry() || self.columns.is_empty() {
             return Ok(());
         }
+        let subject = self.subject();
         if let Some(id) = self.spec.schema_id {
-            let codec = codec_for(self.spec, id, &schema_by_id(registry, id)?)?;
+            let codec = codec_for(self.spec, id, &schema_by_id(registry, &subject, id)?)?;
+            registry.check_writable(&subject, id)?;
             return self.fits(codec.schema()).map_err(|reason| {
                 let part = self.part;
                 Error::Statement(format!("the {part} columns do not fit the schema {id}: {reason}"))
             });
         }
         let Some(schema) = self.schema()? else { return Ok(()) };
-        let subject = self.subject();
         match &registry.conflicts(&subject, &schema)?[..] {
             [] => Ok(()),
             reasons => Err(Error::statement(format_args!(
@@ -132,14 +133,10 @@ impl<'a> Layout<'a> {
     ///
     /// # Errors
     ///
-    /// The registry gave no answer, or it refused the schema.
+    /// The registry gave no answer, it refused the schema, or a rule of the subject requires encryption.
     pub fn register(&self, registry: &dyn Registry) -> Result<(), Error> {
-        if self.registers()
-            && let Some(schema) = self.schema()?
-        {
-            registry.register(&self.subject(), &schema)?;
-        }
-        Ok(())
+        self.registered_id(registry)?
+            .map_or(Ok(()), |id| registry.check_writable(&self.subject(), id))
     }
 
     /// As [`register`](Self::register), but it leaves an existing subject as it is.
@@ -149,9 +146,16 @@ impl<'a> Layout<'a> {
     /// The registry gave no answer, or it refused the schema.
     pub fn register_if_absent(&self, registry: &dyn Registry) -> Result<(), Error> {
         if self.registers() && registry.latest(&self.subject())?.is_none() {
-            self.register(registry)?;
+            self.registered_id(registry)?;
         }
         Ok(())
+    }
+
+    fn registered_id(&self, registry: &dyn Registry) -> Result<Option<i32>, Error> {
+        if !self.registers() {
+            return Ok(None);
+        }
+        self.schema()?.map(|schema| registry.register(&self.subject(), &schema)).transpose()
     }
 
     fn registers(&self) -> bool {

@@ -61,6 +61,7 @@ impl Layout<'_> {
             },
             Format::JsonSr | Format::Avro | Format::Protobuf => Kind::Framed(Framed {
                 registry: registry.clone(),
+                subject: self.subject(),
                 format,
                 target: target()?,
                 is_bare,
@@ -131,6 +132,7 @@ impl RowReader {
 
 struct Framed {
     registry: Arc<dyn Registry>,
+    subject: String,
     format: Format,
     /// The schema of the columns.
     target: Schema,
@@ -152,7 +154,7 @@ impl Framed {
         }
         // No lock is held here, because the registry may take long.
         let unknown = || Error::Record(format!("the registry has no schema with the id {id}"));
-        let schema = self.registry.schema(id)?.ok_or_else(unknown)?;
+        let schema = self.registry.schema_in(&self.subject, id)?.ok_or_else(unknown)?;
         let (format, found) = (self.format, schema.schema_type());
         if format.schema_type() != Some(found) {
             let reason = format!("expected {format}, but the schema {id} has the type {found}");

@@ -18,6 +18,26 @@ pub trait Registry: Send + Sync {
     /// The registry gave no answer.
     fn schema(&self, id: SchemaId) -> Result<Option<ParsedSchema>, Error>;
 
+    /// As [`schema`](Self::schema), in the context of `subject`. Each context counts its ids from 1.
+    ///
+    /// # Errors
+    ///
+    /// The registry gave no answer, or the schema's records are encrypted ([`Error::Statement`]).
+    fn schema_in(&self, subject: &str, id: SchemaId) -> Result<Option<ParsedSchema>, Error> {
+        let _ = subject;
+        self.schema(id)
+    }
+
+    /// Checks that plain records with this id may be written for `subject`.
+    ///
+    /// # Errors
+    ///
+    /// The registry gave no answer, or a rule requires encryption ([`Error::Statement`]).
+    fn check_writable(&self, subject: &str, id: i32) -> Result<(), Error> {
+        let _ = (subject, id);
+        Ok(())
+    }
+
     /// The id and the schema of the subject's latest version, if the subject has one.
     ///
     /// # Errors

@@ -151,6 +151,7 @@ impl RowWriter {
         };
         let mut head = Vec::new();
         if let Some(id) = id {
+            self.registry.check_writable(&layout.subject(), id)?;
             let indexes =
                 if let Body::Codec { codec, .. } = &body { codec.indexes() } else { None };
             framing::write(SchemaId::Id(id), indexes, &mut head);
@@ -161,7 +162,7 @@ impl RowWriter {
     /// The registered schema that the writer must use in place of its own.
     fn given_schema(&self, layout: &Layout<'_>) -> Result<Option<(i32, ParsedSchema)>, Error> {
         if let Some(id) = self.spec.schema_id {
-            return Ok(Some((id, schema_by_id(&*self.registry, id)?)));
+            return Ok(Some((id, schema_by_id(&*self.registry, &layout.subject(), id)?)));
         }
         if !self.prefers_latest || !self.spec.format.has_registry() {
             return Ok(None);

@@ -44,9 +44,21 @@ pub(crate) async fn check_names(
         caller.need(operation, Resource::Topic(topic))?;
         caller.need(Operation::Describe, Resource::Subject(&Part::Value.subject(topic)))?;
     }
-    let ids = properties.iter().filter(|it| it.name.text.to_uppercase().ends_with("_SCHEMA_ID"));
-    for id in Vec::from_iter(ids.filter_map(|it| it.value.text().parse::<i32>().ok())) {
-        check_schema_id(shared, caller, id).await?;
+    // An id counts in the context of the new object's topic. The query may also read that topic.
+    let mut own = Vec::from_iter(named.iter().filter(|topic| !read.contains(topic)));
+    if own.is_empty() {
+        own.extend(&named);
+    }
+    let mut ids = Vec::new();
+    for Property { name, value } in properties {
+        let name = name.text.to_uppercase();
+        let part = if name.starts_with("KEY") { Part::Key } else { Part::Value };
+        if let (true, Ok(id)) = (name.ends_with("_SCHEMA_ID"), value.text().parse::<i32>()) {
+            ids.extend(own.iter().map(|topic| (part.subject(topic), id)));
+        }
+    }
+    for (subject, id) in ids {
+        check_schema_id(shared, caller, &subject, id).await?;
     }
     Ok(named)
 }
@@ -112,13 +124,18 @@ pub(crate) fn check_effects(
     Ok(())
 }
 
-/// Requires `DESCRIBE` on a subject that has the schema, if the registry has it.
-pub(crate) async fn check_schema_id(shared: &Shared, caller: &Caller, id: i32) -> Outcome {
+/// Requires `DESCRIBE` on a subject that has the schema, if the registry has it. `subject` chooses the context.
+pub(crate) async fn check_schema_id(
+    shared: &Shared,
+    caller: &Caller,
+    subject: &str,
+    id: i32,
+) -> Outcome {
     let Some(registry) = shared.config.registry.as_ref().filter(|_| !caller.is_administrator())
     else {
         return Ok(());
     };
-    let found = timeout(SERVICE_TIME_MAX, registry.subjects_of(id, Deleted::Hidden)).await;
+    let found = timeout(SERVICE_TIME_MAX, registry.subjects_of(subject, id, Deleted::Hidden)).await;
     let may_describe =
         |subject: &String| caller.allows(Operation::Describe, Resource::Subject(subject));
     match found.map_err(|_| Refusal::unavailable("the registry does not answer in time"))? {

@@ -68,7 +68,7 @@ pub(super) async fn assert(
                         session.caller.need(Operation::Describe, Resource::Subject(name))?
                     }
                     (None, id) => {
-                        check_schema_id(shared, &session.caller, id.unwrap_or_default()).await?
+                        check_schema_id(shared, &session.caller, "", id.unwrap_or_default()).await?
                     }
                 }
                 let is_there = has_schema(shared, subject.as_deref(), *id).await?;

@@ -11,7 +11,7 @@ use crate::shared::Shared;
 use bytes::Bytes;
 use headwater_client::admin::OffsetSpec;
 use headwater_consumer::Record;
-use headwater_sql_formats::Guesser;
+use headwater_sql_formats::{Guesser, Part};
 use headwater_sql_query::Ending;
 use headwater_sql_syntax::Text;
 use std::sync::Arc;
@@ -44,7 +44,8 @@ impl Print {
     ) -> Outcome<Option<Ending>> {
         let start = if self.from_beginning { OffsetSpec::Earliest } else { OffsetSpec::Latest };
         let mut reader = Reader::open(&shared.admin, [(self.topic.clone(), start)].into()).await?;
-        let [mut keys, mut values] = [(); 2].map(|()| Guessers::new(shared));
+        let [mut keys, mut values] =
+            [Part::Key, Part::Value].map(|part| Guessers::new(shared, part.subject(&self.topic)));
         let mut access = SchemaAccess::new(caller);
         let (mut remaining, mut count, mut told) = (self.limit.unwrap_or(u64::MAX), 0_u64, None);
         reply.begin_text();
@@ -84,14 +85,16 @@ impl Print {
 
 /// The guessers of the keys, or of the values. Any producer can put the id of any schema into a record.
 struct Guessers {
+    subject: Arc<str>,
     with_schemas: Guesser,
     without_schemas: Guesser,
 }
 
 impl Guessers {
-    fn new(shared: &Shared) -> Self {
+    fn new(shared: &Shared, subject: String) -> Self {
         Self {
-            with_schemas: Guesser::new(Arc::clone(&shared.registry)),
+            subject: subject.as_str().into(),
+            with_schemas: Guesser::new(Arc::clone(&shared.registry)).with_subject(subject),
             without_schemas: Guesser::new(Remote::shared(&None, Duration::ZERO)),
         }
     }
@@ -103,7 +106,9 @@ impl Guessers {
         bytes: Option<&Bytes>,
     ) -> &mut Guesser {
         match bytes.and_then(Guesser::schema_id) {
-            Some(id) if !access.allows(shared, id).await => &mut self.without_schemas,
+            Some(id) if !access.allows(shared, &self.subject, id).await => {
+                &mut self.without_schemas
+            }
             _ => &mut self.with_schemas,
         }
     }
