@@ -10,9 +10,12 @@ use headwater_http::internal::topic_of_subject;
 use headwater_registry_client::{Deleted, RegistryClient, RegistryError};
 
 /// Succeeds if a subject that the author may read has the schema. The subjects of `topic` are searched first.
+///
+/// `subject` chooses the context of the id.
 pub(super) async fn need_schema(
     guard: &Guard,
     client: &RegistryClient,
+    subject: &str,
     id: SchemaId,
     topic: &str,
 ) -> Result<(), Error> {
@@ -24,7 +27,7 @@ pub(super) async fn need_schema(
         return Ok(());
     }
     readable.sort_by_key(|it| topic_of_subject(it) != topic);
-    match find(client, id, readable).await.map_err(Error::transient)? {
+    match find(client, subject, id, readable).await.map_err(Error::transient)? {
         Some(subject) => guard.need_now(&[Requirement::ReadSubject(subject)]).await,
         None => Err(guard.deny(format!(
             "{} lacks the permission DESCRIBE on each subject that has the schema {id}. Add that ACL for the \
@@ -37,13 +40,14 @@ pub(super) async fn need_schema(
 /// The first of `subjects` that has the schema.
 async fn find(
     client: &RegistryClient,
+    subject: &str,
     id: SchemaId,
     subjects: Vec<String>,
 ) -> Result<Option<String>, RegistryError> {
     let SchemaId::Id(id) = id else {
         return client.subject_with_guid(&id.to_string(), subjects).await;
     };
-    let holders = client.subjects_of(id, Deleted::Included).await?;
+    let holders = client.subjects_of(subject, id, Deleted::Included).await?;
     Ok(subjects.into_iter().find(|subject| holders.binary_search(subject).is_ok()))
 }
 

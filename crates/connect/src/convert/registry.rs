@@ -11,13 +11,15 @@ use headwater_connector::{Data, Finding, Kind, Properties, Setting, Settings};
 use headwater_formats::framing::{self, SchemaId};
 use headwater_formats::{Codec, ProtobufNulls, Schema, schema_text};
 use headwater_registry_client::{
-    Definition, Deleted, ParsedSchema, RegistryClient, RegistryError, SchemaType, Version,
+    Definition, ParsedSchema, RegistryClient, RegistryError, SchemaType,
 };
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};
 
 /// Confluent's code for a registry in the mode READONLY or IMPORT.
 const NOT_PERMITTED: u32 = 42205;
+/// The pairs of a topic and an id that a converter keeps. A full cache starts again.
+const READERS_MAX: usize = 10_000;
 
 pub(super) const fn flag(name: &'static str, doc: &'static str) -> Setting {
     Setting::new(name, Kind::Boolean, doc)
@@ -145,8 +147,31 @@ pub(super) struct RegistryConverter {
     fills_optional: bool,
     nulls: ProtobufNulls,
     pub(super) writers: Writers,
-    readers: BTreeMap<(SchemaId, Vec<u32>), Body>,
-    formats: BTreeMap<SchemaId, SchemaType>,
+    /// By topic, because the topic's subject chooses the context of an id.
+    readers: BTreeMap<String, BTreeMap<SchemaId, Reader>>,
+    readers_count: usize,
+}
+
+/// Reads the records of one schema.
+struct Reader {
+    schema: ParsedSchema,
+    /// By Protobuf's message indexes.
+    bodies: BTreeMap<Vec<u32>, Body>,
+}
+
+impl Reader {
+    /// `rest` has the bytes after the id.
+    fn decode(&mut self, rest: Bytes, nulls: ProtobufNulls) -> Result<Data, ConvertError> {
+        let (indexes, bytes) = match self.schema.schema_type() {
+            SchemaType::Protobuf => framing::read_indexes(&rest)?,
+            _ => (Vec::new(), rest),
+        };
+        if let Some(body) = self.bodies.get(&indexes) {
+            return body.decode(&bytes);
+        }
+        let body = Body::new(&self.schema, &indexes, nulls)?;
+        keep(&mut self.bodies, indexes, body).decode(&bytes)
+    }
 }
 
 impl RegistryConverter {
@@ -187,7 +212,7 @@ impl RegistryConverter {
             nulls,
             writers: Writers::default(),
             readers: BTreeMap::new(),
-            formats: BTreeMap::new(),
+            readers_count: 0,
         })
     }
 
@@ -223,16 +248,16 @@ impl RegistryConverter {
     ) -> Result<Writer, ConvertError> {
         let (id, plan) = match self.choice {
             Choice::Id(id) => {
-                let parsed = self.schema(SchemaId::Id(id), topic).await?;
+                let subject = self.subject(topic, schema.name()).unwrap_or_default();
+                self.schema(&subject, SchemaId::Id(id), topic).await?;
+                let parsed = self.client.writable_id(&subject, id).await?;
                 (id, self.plan(schema, &parsed)?)
             }
             Choice::Latest => {
                 let subject = self.subject(topic, schema.name())?;
                 self.guard.need_now(&[Requirement::ReadSubject(subject.clone())]).await?;
-                let latest =
-                    self.client.version(&subject, Version::Latest, Deleted::Hidden).await?;
-                let parsed = self.client.parse(&subject, &latest.definition).await?;
-                (latest.id, self.plan(schema, &parsed)?)
+                let (id, parsed) = self.client.writable_latest(&subject).await?;
+                (id, self.plan(schema, &parsed)?)
             }
             Choice::Register | Choice::Lookup => {
                 let text = match self.format {
@@ -248,11 +273,11 @@ impl RegistryConverter {
                     _ if self.writers.is_preview => Ok(0),
                     Choice::Register => {
                         self.guard.need_now(&[Requirement::WriteSubject(subject.clone())]).await?;
-                        self.client.register(&subject, &definition).await
+                        self.client.register_writable(&subject, &definition).await
                     }
                     _ => {
                         self.guard.need_now(&[Requirement::ReadSubject(subject.clone())]).await?;
-                        self.client.lookup(&subject, &definition).await.map(|found| found.id)
+                        self.client.lookup_writable(&subject, &definition).await
                     }
                 };
                 (id.map_err(|error| ConvertError::from(error).of_subject(&subject))?, plan)
@@ -263,9 +288,15 @@ impl RegistryConverter {
         Ok(Writer { id: id.into(), prefix, plan })
     }
 
-    async fn schema(&self, id: SchemaId, topic: &str) -> Result<ParsedSchema, ConvertError> {
-        let parsed = self.client.schema(id).await?;
-        need_schema(&self.guard, &self.client, id, topic).await?;
+    /// The schema with this id, if the connector's author may read it.
+    async fn schema(
+        &self,
+        subject: &str,
+        id: SchemaId,
+        topic: &str,
+    ) -> Result<ParsedSchema, ConvertError> {
+        let parsed = self.client.schema_in(subject, id).await?;
+        need_schema(&self.guard, &self.client, subject, id, topic).await?;
         Ok(parsed)
     }
 
@@ -296,24 +327,20 @@ impl RegistryConverter {
         bytes: &Bytes,
     ) -> Result<Data, ConvertError> {
         let (id, rest) = framing::read(bytes)?;
-        let format = match self.formats.get(&id) {
-            Some(format) => *format,
-            None => {
-                let format = Box::pin(self.client.schema(id)).await?.schema_type();
-                *keep(&mut self.formats, id, format)
-            }
-        };
-        let (indexes, body) = match format {
-            SchemaType::Protobuf => framing::read_indexes(&rest)?,
-            _ => (Vec::new(), rest),
-        };
-        let key = (id, indexes);
-        if let Some(reader) = self.readers.get(&key) {
-            return reader.decode(&body);
+        if let Some(reader) = self.readers.get_mut(topic).and_then(|it| it.get_mut(&id)) {
+            return reader.decode(rest, self.nulls);
         }
-        let parsed = Box::pin(self.schema(id, topic)).await?;
-        let reader = Body::new(&parsed, &key.1, self.nulls)?;
-        keep(&mut self.readers, key, reader).decode(&body)
+        let subject = Box::pin(self.client.subject_for(topic, self.part, id, rest.clone())).await?;
+        let schema = Box::pin(self.schema(&subject, id, topic)).await?;
+        if self.readers_count >= READERS_MAX {
+            (self.readers, self.readers_count) = Default::default();
+        }
+        self.readers_count += 1;
+        let of_topic = self.readers.entry(topic.to_owned()).or_default();
+        of_topic
+            .entry(id)
+            .or_insert(Reader { schema, bodies: BTreeMap::new() })
+            .decode(rest, self.nulls)
     }
 }
 
@@ -329,7 +356,8 @@ impl ConvertError {
     }
 }
 
-/// Only an answer about the record or its schema blames the record. A wrong password does not.
+/// Only an answer about the record or its schema blames the record. A wrong password does not, and neither does a rule
+/// that requires encryption: a dead letter queue would get the plain text.
 impl From<RegistryError> for ConvertError {
     fn from(error: RegistryError) -> Self {
         let blames_record = match &error {
