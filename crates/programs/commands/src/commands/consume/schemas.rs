@@ -43,7 +43,7 @@ impl Converter {
     /// Reports a wrong address at the start, and not at the first record with a schema.
     pub async fn check_registry(&self) -> Result<(), Failures> {
         match self.registry.config(None).await {
-            // A reader of schemas may lack the right to this call.
+            // A reader of schemas may lack the permission for this call.
             Ok(_) | Err(RegistryError::Refused { status: 403, .. }) => Ok(()),
             Err(error) => Err(error.into()),
         }
@@ -68,14 +68,15 @@ impl Side {
         payload: Option<bytes::Bytes>,
     ) -> Result<Option<Box<RawValue>>, Failures> {
         let Some(payload) = payload else { return Ok(None) };
-        let opened = self.reader.open(payload, record.header(self.reader.header())).await;
+        let header = record.header(self.reader.header());
+        let opened = self.reader.open_in(record.topic(), payload, header).await;
         let reason = match opened.and_then(|framed| framed.map(|framed| framed.json()).transpose())
         {
             Ok(json) => match json.map(RawValue::from_string).transpose() {
                 Ok(json) => return Ok(json),
                 Err(error) => error.to_string(),
             },
-            Err(error) if error.is_bad_record() => error.to_string(),
+            Err(RegistryError::Record(reason) | RegistryError::Rule(reason)) => reason,
             Err(error) => return Err(error.into()),
         };
         if let Some(left) = self.warnings_left.get().checked_sub(1) {

@@ -97,7 +97,9 @@ impl Schemas {
                     }
                     writer => writer,
                 },
-                (_, Some(id)) => RecordWriter::with_id(registry, id, message).await,
+                (_, Some(id)) => {
+                    RecordWriter::with_id_for(registry, topic, part, id, message).await
+                }
                 _ => RecordWriter::latest(registry, topic, part, message).await,
             })
         };

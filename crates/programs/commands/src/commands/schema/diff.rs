@@ -61,7 +61,7 @@ impl Diff {
                 if version == Version::Latest { Deleted::Hidden } else { Deleted::Included };
             let found = registry.version(subject, version, deleted).await?;
             let name = format!("{subject} version {}", found.version);
-            Ok::<_, RegistryError>((name, registry.parse(subject, &found.definition).await?))
+            Ok::<_, RegistryError>((name, registry.parse(&found.subject, &found.definition).await?))
         };
         let (old, older) = match (self.old, &self.file) {
             (Some(version), _) => fetch(version).await?,

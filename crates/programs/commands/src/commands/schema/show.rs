@@ -35,8 +35,8 @@ pub struct Get {
     #[arg(default_value = "latest")]
     version: Version,
 
-    /// The schema with this id, instead of a subject's
-    #[arg(long, value_name = "NUMBER", conflicts_with = "subject")]
+    /// The schema with this id, instead of a version; SUBJECT or :.NAME: then chooses the context
+    #[arg(long, value_name = "NUMBER", conflicts_with = "version")]
     id: Option<i32>,
 
     /// Also find a soft-deleted version
@@ -132,17 +132,17 @@ impl List {
 
 impl Get {
     pub async fn run(self, registry: &RegistryClient, format: Format) -> Result<(), Failures> {
+        let subject = self.subject.as_deref().unwrap_or_default();
         let (version, id, definition) = match self.id {
-            Some(id) => (None, id, registry.by_id(id).await?),
+            Some(id) => (None, id, registry.by_id_in(subject, id).await?),
             None => {
-                let subject = self.subject.as_deref().unwrap_or_default();
                 let found = registry.version(subject, self.version, seen(self.deleted)).await?;
                 (Some(found.version), found.id, found.definition)
             }
         };
         let Definition { schema_type, schema, references, metadata, .. } = definition;
         let shown = Shown {
-            subject: self.subject,
+            subject: self.subject.filter(|_| version.is_some()),
             version,
             id,
             r#type: schema_type,
