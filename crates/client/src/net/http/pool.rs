@@ -9,6 +9,7 @@ use crate::net::transport::{Streams, TcpTransport, Transport, late};
 use bytes::Bytes;
 use http_body_util::Full;
 use hyper::Uri;
+use hyper::http::uri::Authority;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::client::legacy::{Client, Error};
@@ -29,8 +30,8 @@ pub(super) const IDLE_TIME: Duration = Duration::from_secs(20);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(3600);
 /// The idle connections of one runtime to one server.
 const IDLE_CONNECTIONS_MAX: usize = 8;
-/// The runtimes that have idle connections. An entry stays when its runtime ends.
-const RUNTIMES_MAX: usize = 64;
+/// The pairs of a runtime and a server that have idle connections. An entry stays when its runtime ends.
+const ENTRIES_MAX: usize = 256;
 /// The pool may finish a connection that no call waits for, so the call's own limit is not enough.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -44,6 +45,7 @@ pub(super) struct Pool {
 
 struct Entry {
     runtime: runtime::Id,
+    server: Option<Authority>,
     /// A renewed certificate or trust store replaces the entry.
     tls: Option<Arc<ClientConfig>>,
     client: Client<Connector, Full<Bytes>>,
@@ -57,8 +59,10 @@ impl Pool {
     /// Sends a request that may be repeated, because a server can close an idle connection at any moment.
     pub async fn send(&self, request: Request) -> io::Result<Answer> {
         let (runtime, tls) = (Handle::current().id(), self.tls.tls_config());
+        let server = request.uri().authority().cloned();
         let is_current = |entry: &&Entry| {
             entry.runtime == runtime
+                && entry.server == server
                 && entry.tls.as_ref().map(Arc::as_ptr) == tls.as_ref().map(Arc::as_ptr)
         };
         let used = self.entries.lock().iter().find(is_current).map(|entry| entry.client.clone());
@@ -74,20 +78,20 @@ impl Pool {
             .pool_idle_timeout(self.idle_time)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
             .build(Connector(self.tls.clone()));
-        self.replace(Entry { runtime, tls, client: client.clone() });
+        self.replace(Entry { runtime, server, tls, client: client.clone() });
         client.request(request).await.map_err(io_error)
     }
 
-    /// Closes the idle connections.
-    pub fn clear(&self) {
-        self.entries.lock().clear();
+    /// Closes the idle connections to one server.
+    pub fn clear(&self, server: Option<&Authority>) {
+        self.entries.lock().retain(|entry| entry.server.as_ref() != server);
     }
 
     fn replace(&self, entry: Entry) {
         let mut entries = self.entries.lock();
-        entries.retain(|old| old.runtime != entry.runtime);
+        entries.retain(|old| old.runtime != entry.runtime || old.server != entry.server);
         entries.insert(0, entry);
-        entries.truncate(RUNTIMES_MAX);
+        entries.truncate(ENTRIES_MAX);
     }
 }
 

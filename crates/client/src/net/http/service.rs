@@ -159,8 +159,11 @@ impl ServiceClient {
         if !call.is_repeatable {
             return call.whole(send_once(Some(&self.pool.tls), request)).await;
         }
+        let authority = request.uri().authority().cloned();
         // If the server's machine has gone, each idle connection would cost another timeout.
-        call.whole(self.pool.send(request)).await.inspect_err(|_| self.pool.clear())
+        call.whole(self.pool.send(request))
+            .await
+            .inspect_err(|_| self.pool.clear(authority.as_ref()))
     }
 
     fn request(&self, server: &ServiceUrl, call: &Call<'_>, body: Bytes) -> io::Result<Request> {

@@ -114,6 +114,24 @@ async fn a_read_outlasts_a_restart_that_has_left_several_dead_connections() {
 }
 
 #[tokio::test]
+async fn a_broken_connection_does_not_close_those_to_another_server() {
+    let (steady, restarting) = (Server::start(usize::MAX).await, Server::start(1).await);
+    let pool = super::pool::Pool::new(Default::default(), PATIENCE);
+    let request = |server: &Server| {
+        hyper::Request::get(format!("http://{}/", server.address)).body(Default::default()).unwrap()
+    };
+    let mut numbers = Vec::new();
+    for server in [&steady, &restarting, &restarting, &steady] {
+        let answer = call("GET", "/").whole(pool.send(request(server))).await;
+        numbers.extend(answer.unwrap().body);
+    }
+    assert_eq!(numbers, b"0010");
+    pool.clear(request(&restarting).uri().authority());
+    let answer = call("GET", "/").whole(pool.send(request(&steady))).await;
+    assert_eq!(&answer.unwrap().body[..], b"0");
+}
+
+#[tokio::test]
 async fn an_idle_connection_is_closed_in_time() {
     let mut server = Server::start(usize::MAX).await;
     let client = server.client().with_idle_time(Duration::from_millis(1));
