@@ -7,7 +7,7 @@
 use parking_lot::Mutex;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
@@ -67,7 +67,7 @@ impl LoginThrottle {
 
     /// A message ends the turns at once. Without one they last for the pause, also if the caller hangs up.
     async fn turns(&self, key: (IpAddr, Hash), user: &str) -> Option<oneshot::Sender<()>> {
-        let (address, credentials) = key;
+        let (address, credentials) = (network(key.0), key.1);
         let mut turns = vec![self.turn((address, Some(credentials)), 1).await?];
         // The request before this one may have shown that they are right.
         let is_known = self.known.lock().contains(&key);
@@ -98,6 +98,14 @@ impl LoginThrottle {
             })
         };
         turns.acquire_owned().await.ok()
+    }
+}
+
+/// One IPv6 host can use each address of its /64, so these share their turns.
+fn network(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & (u128::MAX << 64)).into(),
+        address => address,
     }
 }
 
@@ -135,6 +143,18 @@ mod tests {
         assert_eq!(guesses[..3], [0, 1, 2].map(Some));
         assert_eq!(guesses[22..], [None; 3]);
         assert_eq!([known, other_user, other_address], [Some(0); 3]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_addresses_of_one_ipv6_network_share_their_turns() {
+        let (throttle, began) = (&LoginThrottle::default(), Instant::now());
+        let guess = |address: &'static str| async move {
+            let check = async { Err::<(), ()>(()) };
+            throttle.run(address.parse().unwrap(), ("alice", "wrong"), check, |_| true).await;
+            began.elapsed().as_secs()
+        };
+        let guesses = ["2001:db8::1", "2001:db8::ffff:0:0:2", "2001:db8:0:1::1"].map(guess);
+        assert_eq!(join_all(guesses).await, [0, 1, 0]);
     }
 
     #[tokio::test(start_paused = true)]
