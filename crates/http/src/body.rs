@@ -2,7 +2,7 @@
 //!
 //! A body takes memory as its bytes arrive. A length that the client only claims reserves nothing.
 
-use crate::limits::{self, Limits, SMALL_BODY_BYTES};
+use crate::limits::{self, Limits, PROCESS_BODIES_BYTES, SMALL_BODY_BYTES};
 use crate::request::Refusal;
 use axum::http::StatusCode;
 use bytes::Bytes;
@@ -12,7 +12,10 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// The bytes that all large bodies hold.
+/// The bytes that the large bodies of all servers hold.
+static IN_PROCESS: AtomicUsize = AtomicUsize::new(0);
+
+/// The bytes that the large bodies of one server hold.
 #[derive(Default)]
 pub(crate) struct Budget(Arc<AtomicUsize>);
 
@@ -91,9 +94,17 @@ impl Held {
     fn grow(&mut self, capacity: usize, limits: &Limits) -> Result<(), Refusal> {
         if capacity > SMALL_BODY_BYTES {
             let more = capacity - self.share;
-            let take = |used: usize| Some(used + more).filter(|sum| *sum <= limits.bodies_bytes);
+            let take = |used: &AtomicUsize, most: usize| {
+                let add = |used: usize| Some(used + more).filter(|sum| *sum <= most);
+                used.fetch_update(Relaxed, Relaxed, add)
+            };
+            let taken = take(&self.used, limits.bodies_bytes).and_then(|_| {
+                take(&IN_PROCESS, limits.bodies_bytes.max(PROCESS_BODIES_BYTES)).inspect_err(|_| {
+                    self.used.fetch_sub(more, Relaxed);
+                })
+            });
             // A request that waited here would keep its share, and two such requests could block each other.
-            self.used.fetch_update(Relaxed, Relaxed, take).map_err(|_| {
+            taken.map_err(|_| {
                 let name = limits::BODIES_BYTES;
                 let message = format!("The server holds too many large bodies ({name}). Try again");
                 Refusal::new(StatusCode::SERVICE_UNAVAILABLE, message)
@@ -113,6 +124,9 @@ impl AsRef<[u8]> for Held {
 
 impl Drop for Held {
     fn drop(&mut self) {
-        self.used.fetch_sub(self.share, Relaxed);
+        if self.share > 0 {
+            self.used.fetch_sub(self.share, Relaxed);
+            IN_PROCESS.fetch_sub(self.share, Relaxed);
+        }
     }
 }

@@ -24,7 +24,7 @@
 //! The crate knows no service's routes. No request reaches a handler before the checks of Host, Origin,
 //! authentication and size. A listener that other machines can reach starts only with authentication, or if it is
 //! declared open. A service that gives the server a table of its routes has them checked against the cluster's ACLs:
-//! see the module `access`.
+//! see the module `access`. The module `memory` bounds the memory of parsed bodies.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 
@@ -42,14 +42,17 @@ mod inflow;
 mod kafka_login;
 mod limits;
 mod login;
+mod memory;
 mod metrics;
 mod pieces;
 mod ports;
+mod quote;
 mod request;
 mod scan;
 mod server;
 mod service;
 mod settings;
+mod shape;
 mod socket;
 #[cfg(feature = "testing")]
 #[doc(hidden)]
@@ -77,8 +80,11 @@ pub mod internal {
     pub use crate::config::{cap_numbers, log_warnings, unknown_settings, with_providers};
     pub use crate::fault::Fault;
     pub use crate::login::NODE_LOGIN;
+    pub use crate::memory::{Estimate, Memory, Reservation, Tier};
     pub use crate::ports::Ports;
+    pub use crate::quote::shortened;
     pub use crate::settings::{idle_time, parse as http_settings, table as http_table};
+    pub use crate::shape::{Shape, TOKEN_WEIGHT, text_cost};
     pub use crate::start_error;
     pub use crate::throttle::LoginThrottle;
     pub use headwater_security::acl::Operation;

@@ -8,6 +8,21 @@ use std::time::Duration;
 /// A body up to this size does not count against [`Limits::bodies_bytes`], so large uploads cannot keep small
 /// requests out. The limit on connections bounds the sum of these bodies.
 pub(crate) const SMALL_BODY_BYTES: usize = 32 << 10;
+/// The large bodies of all servers in a process, unless one server may hold more.
+pub(crate) const PROCESS_BODIES_BYTES: usize = 192 << 20;
+/// A request of this estimated memory reserves nothing. The limit on connections bounds the sum of these requests.
+pub(crate) const FREE_COST_BYTES: usize = 32 << 10;
+/// A request up to the first estimate may also use a share of the second size, which larger ones cannot take.
+pub(crate) const SMALL_COST_BYTES: usize = 4 << 20;
+pub(crate) const SMALL_COSTS_BYTES: usize = 16 << 20;
+/// The longest wait for a reservation. It ends before the services' calls to each other time out.
+pub(crate) const MEMORY_WAIT_MAX: Duration = Duration::from_secs(10);
+/// The default of [`Limits::memory_bytes`] grows with the limit on a body, by this factor.
+const MEMORY_PER_BODY_BYTE: usize = 8;
+const MEMORY_BYTES_MIN: i64 = 1 << 20;
+const MEMORY_BYTES_MAX: i64 = 1 << 40;
+/// An error keeps so much of a message that may quote a body.
+pub(crate) const QUOTE_BYTES_MAX: usize = 2_000;
 /// The longest body that a peer may give as its answer to a forwarded request.
 pub(crate) const FORWARDED_ANSWER_BYTES_MAX: usize = 64 << 20;
 /// After a refusal the server discards the rest of the request, until the client pauses for this long.
@@ -47,7 +62,7 @@ pub(crate) const STREAMS_MAX: u32 = 100;
 
 /// hyper cannot work with a smaller buffer.
 const HEAD_BYTES_MIN: i64 = 8192;
-/// The greatest value of any limit. It is the greatest `int` of Java.
+/// The greatest value of the other limits. It is the greatest `int` of Java.
 const VALUE_MAX: i64 = i32::MAX as i64;
 
 headwater_settings::table! {
@@ -55,6 +70,7 @@ headwater_settings::table! {
     HEAD_BYTES = number("max.request.header.size", HEAD_BYTES_MIN, VALUE_MAX);
     BODY_BYTES = number("max.request.body.size", 1, VALUE_MAX);
     BODIES_BYTES = number("max.buffered.body.size", 1, VALUE_MAX);
+    MEMORY_BYTES = number("max.request.memory.size", MEMORY_BYTES_MIN, MEMORY_BYTES_MAX);
     IDLE = number("idle.timeout.ms", 1, VALUE_MAX);
     BODY_TIME = number("request.body.timeout.ms", 1, VALUE_MAX);
     HANDLER_TIME = number("request.handler.timeout.ms", 1, VALUE_MAX);
@@ -71,6 +87,8 @@ pub(crate) struct Limits {
     pub body_bytes: usize,
     /// All bodies in memory together. `body_bytes <= bodies_bytes`.
     pub bodies_bytes: usize,
+    /// The estimated memory of all parsed requests of the lowest tier. The other tiers get a part of this size.
+    pub memory_bytes: usize,
     /// The time for a handshake, for the next whole head, and for a client to read on in an answer.
     pub idle: Duration,
     pub body_time: Duration,
@@ -85,6 +103,7 @@ impl Limits {
         head_bytes: 64 << 10,
         body_bytes: 32 << 20,
         bodies_bytes: 128 << 20,
+        memory_bytes: 256 << 20,
         idle: Duration::from_secs(30),
         body_time: Duration::from_secs(60),
         handler_time: Duration::from_secs(90),
@@ -102,12 +121,14 @@ impl Limits {
                 "{BODIES_BYTES} must be at least {BODY_BYTES}, which is {body_bytes}"
             )));
         }
+        let usual_memory = usual.memory_bytes.max(body_bytes.saturating_mul(MEMORY_PER_BODY_BYTE));
         let limit = |setting| given.value::<usize>(setting).filter(|limit| *limit > 0);
         let connections = [CONNECTIONS, CONNECTOR_CONNECTIONS].into_iter().filter_map(limit).min();
         Ok(Limits {
             head_bytes: given.value(HEAD_BYTES).unwrap_or(usual.head_bytes),
             body_bytes,
             bodies_bytes,
+            memory_bytes: given.value(MEMORY_BYTES).unwrap_or(usual_memory),
             idle: given.millis(IDLE).unwrap_or(usual.idle),
             body_time: given.millis(BODY_TIME).unwrap_or(usual.body_time),
             handler_time: given.millis(HANDLER_TIME).unwrap_or(usual.handler_time),

@@ -4,6 +4,7 @@ use crate::body::{Held, too_large, too_late};
 use crate::connection::Caller;
 use crate::inflow::Inflow;
 use crate::limits::{FIRST_PIECE, Gathering, LATER_PIECE, PIECE_VALUES_MAX, READ_AHEAD_AFTER};
+use crate::memory::Reservation;
 use crate::request::Refusal;
 use crate::scan::Scan;
 use axum::http::StatusCode;
@@ -25,6 +26,7 @@ impl Pieces {
     /// Gives the first piece, and the rest unless the body has ended.
     pub(crate) async fn begin(
         caller: &Arc<Caller>,
+        path: &str,
         body: Incoming,
     ) -> Result<(Bytes, Option<Pieces>), Refusal> {
         let mut reader = Reader {
@@ -33,6 +35,8 @@ impl Pieces {
             unscanned: Bytes::new(),
             held: caller.shared.budget.hold(),
             scan: Scan::default(),
+            path: path.to_owned(),
+            reservation: Reservation::default(),
         };
         let first = reader.next(FIRST_PIECE).await?.unwrap_or_default();
         Ok((first, reader.body.is_some().then(|| Pieces(Arc::new(reader.into())))))
@@ -41,9 +45,11 @@ impl Pieces {
     /// Waits for up to 50,000 further objects. A piece of valid JSON has only whole ones. `None` is the end.
     ///
     /// # Errors
-    /// A status and a message: the body is torn, an object is too long or too late, or the server stops.
+    /// A status and a message: the body is torn, an object is too long or too late, the piece gets no memory, or the
+    /// server stops.
     pub async fn next(&self) -> Result<Option<Bytes>, (StatusCode, String)> {
         let mut reader = self.0.lock().await;
+        reader.reservation = Reservation::default();
         if reader.body.is_none() {
             return Ok(None);
         }
@@ -52,7 +58,7 @@ impl Pieces {
         tokio::select! {
             biased;
             () = stops => Err((StatusCode::SERVICE_UNAVAILABLE, "The server stops".to_owned())),
-            piece = reader.next(LATER_PIECE) => piece.map_err(|it| (it.status, it.message.into_owned())),
+            piece = reader.next_reserved() => piece.map_err(|it| (it.status, it.message.into_owned())),
         }
     }
 
@@ -96,9 +102,20 @@ struct Reader {
     /// The scanned bytes that no piece has had yet.
     held: Held,
     scan: Scan,
+    path: String,
+    /// For the piece that the handler works on. The request itself reserves for the first one.
+    reservation: Reservation,
 }
 
 impl Reader {
+    async fn next_reserved(&mut self) -> Result<Option<Bytes>, Refusal> {
+        let Some(piece) = self.next(LATER_PIECE).await? else { return Ok(None) };
+        let shared = &self.caller.shared;
+        let (tier, bytes) = (shared.service.estimate)(&self.path, &piece);
+        self.reservation = shared.memory.reserve(tier, bytes).await?;
+        Ok(Some(piece))
+    }
+
     async fn next(&mut self, gathering: Gathering) -> Result<Option<Bytes>, Refusal> {
         let limits = self.caller.shared.settings.limits;
         let (mut deadline, mut first) = (Instant::now() + limits.body_time, None);

@@ -1,9 +1,10 @@
-//! The way of one request: browser checks, probes, login, permission, body, handler. Start at [`answer`].
+//! The way of one request: browser checks, probes, login, permission, body, memory, handler. Start at [`answer`].
 
 use crate::access::{self, Entry, PeerAddress, WHOAMI};
 use crate::connection::Caller;
 use crate::limits;
 use crate::login::Denied;
+use crate::memory::Lease;
 use crate::metrics::Gauges;
 use crate::pieces::Pieces;
 use crate::server::{Shared, cut_off};
@@ -121,11 +122,14 @@ async fn decide(
         parts.extensions.insert(permissions);
     }
     let (body, rest) = match unread.take() {
-        Some(body) if is_in_pieces => Pieces::begin(caller, body).await?,
+        Some(body) if is_in_pieces => Pieces::begin(caller, parts.uri.path(), body).await?,
         Some(body) => (shared.budget.read(body, &shared.settings.limits).await?, None),
         None => Default::default(),
     };
     caller.has_unread.store(rest.is_some(), Relaxed);
+    let (tier, bytes) = (shared.service.estimate)(parts.uri.path(), &body);
+    let lease = Lease::begin(&shared.memory, tier, bytes).await?;
+    parts.extensions.insert(lease.memory());
     if let Some(rest) = rest {
         parts.extensions.insert(rest);
     }
@@ -139,6 +143,7 @@ async fn decide(
     // holds the connection's place, so the limit on connections bounds these tasks too.
     let caller = Arc::clone(caller);
     let change = tokio::spawn(async move {
+        let _lease = lease;
         tokio::select! {
             outcome = handle(&caller.shared, request, entry) => outcome,
             () = cut_off(caller.stopping.clone()) => Err(Refusal::failed()),
@@ -219,7 +224,9 @@ fn all_metrics(shared: &Shared) -> Response {
         connections: shared.settings.limits.connections - shared.places.available_permits(),
         buffered_bytes: shared.budget.used(),
     };
-    let mut page = shared.metrics.page(shared.service.name, &gauges).to_string();
+    let mut page = shared.metrics.page(shared.service.name, &gauges);
+    shared.memory.add_metrics(shared.service.name, &mut page);
+    let mut page = page.to_string();
     (shared.service.metrics)(&mut page);
     ([(header::CONTENT_TYPE, METRICS_CONTENT_TYPE)], page).into_response()
 }

@@ -5,6 +5,7 @@ use crate::connection::{self, Caller};
 use crate::endpoint::Endpoint;
 use crate::forward::Forwarder;
 use crate::limits::{ACCEPT_PAUSE, RELOAD_INTERVAL};
+use crate::memory::Account;
 use crate::metrics::Metrics;
 use crate::ports::{Ports, Sockets};
 use crate::service::Service;
@@ -58,6 +59,7 @@ pub(crate) struct Shared {
     pub service: Service,
     pub metrics: Metrics,
     pub budget: Budget,
+    pub memory: Arc<Account>,
     /// One permit for each connection.
     pub places: Arc<Semaphore>,
 }
@@ -147,7 +149,8 @@ impl Server {
         let Server { settings, sockets, .. } = self;
         let places = Arc::new(Semaphore::new(settings.limits.connections));
         let (metrics, budget) = (Metrics::new(), Budget::default());
-        let shared = Arc::new(Shared { settings, service, metrics, budget, places });
+        let memory = Account::new(&settings.limits);
+        let shared = Arc::new(Shared { settings, service, metrics, budget, memory, places });
         let stopping = watch::Sender::new(false);
         let mut tasks = JoinSet::new();
         for (socket, listener) in sockets.into_iter().zip(&shared.settings.listeners) {

@@ -1,6 +1,7 @@
 //! The parts that a service gives to the server.
 
 use crate::access::{Authorizer, Guard, Route};
+use crate::memory::{Estimate, Tier};
 use axum::Router;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
@@ -24,6 +25,7 @@ pub struct Service {
     pub(crate) errors: Errors,
     pub(crate) speaks_http2: bool,
     pub(crate) takes_pieces: fn(&str) -> bool,
+    pub(crate) estimate: Estimate,
     pub(crate) guard: Option<Guard>,
 }
 
@@ -40,6 +42,7 @@ impl Service {
             errors: Box::new(|status, message| (status, format!("{message}\n")).into_response()),
             speaks_http2: false,
             takes_pieces: |_| false,
+            estimate: |_, _| (Tier::Low, 0),
             guard: None,
         }
     }
@@ -62,6 +65,14 @@ impl Service {
         canonical_path: fn(&str) -> Cow<'_, str>,
     ) -> Service {
         Service { guard: Some(Guard { authorizer, routes, canonical_path }), ..self }
+    }
+
+    /// Reserves memory for each body, or for each of its pieces, before a handler gets it. The reservation ends when the
+    /// answer begins, or when the handler asks for the next piece. Each service that parses bodies needs this.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_estimate(self, estimate: Estimate) -> Service {
+        Service { estimate, ..self }
     }
 
     /// Also serves HTTP/2: with TLS by ALPN, and without TLS to clients that begin with it.
