@@ -16,6 +16,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, post};
 use futures_util::future::{BoxFuture, FutureExt};
 use futures_util::stream::{BoxStream, StreamExt};
+use headwater_http::internal::shortened;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -150,7 +151,7 @@ impl Calls {
 
 pub(crate) fn parse<I: DeserializeOwned>(body: &[u8]) -> Outcome<I> {
     serde_json::from_slice(body)
-        .map_err(|error| Failure::bad(format!("The input is wrong: {error}")))
+        .map_err(|error| Failure::bad(format!("The input is wrong: {}", shortened(error))))
 }
 
 fn adapt<C: Context, I, O, F>(

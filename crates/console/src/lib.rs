@@ -36,6 +36,7 @@ mod config;
 mod failure;
 mod history;
 mod logins;
+mod memory;
 mod pages;
 mod request;
 mod routes;

@@ -51,6 +51,7 @@ impl Console {
         // Each live view holds a request open, and a browser opens only six connections of HTTP/1.1.
         let service = Service::new(SERVICE, router.with_state(Arc::clone(&shared)))
             .with_http2()
+            .with_estimate(crate::memory::estimate)
             .errors(|status, message| Failure::new(status, message).into_response());
         let until_stop = async {
             let prepare = async {

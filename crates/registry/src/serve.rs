@@ -1,6 +1,6 @@
 //! The way of an HTTP request. Each registry answers reads itself, and brings a change to the leader.
 
-use crate::api::{ROUTES, Request, canonical_path};
+use crate::api::{ROUTES, Request, canonical_path, estimate};
 use crate::election::Role;
 use crate::error::{Code, Refusal};
 use crate::leader::{Failure, Job};
@@ -49,6 +49,7 @@ impl Handler {
         let router = Router::new().fallback(async move |request| handler.handle(request).await);
         Service::new("registry", router)
             .guarded_by_path(authorizer, ROUTES, canonical_path)
+            .with_estimate(estimate)
             .ready(move || for_ready.obstacle().map_or(Ok(()), |_| Err(NOT_READY.to_owned())))
             .metrics(move |out| out.push_str(&metrics(&for_metrics).to_string()))
             .errors(|status, message| error_answer(status, status.as_u16(), message))
@@ -82,13 +83,15 @@ impl Handler {
             .await
             .map_err(|it| Code::BadRequest.because(it))?;
         let query = parts.uri.query().unwrap_or_default();
-        let request = Arc::new(Request::new(
+        let mut request = Request::new(
             parts.method.clone(),
             parts.uri.path(),
             query,
             body,
             Box::new(move |operation, resource| permissions.allows(operation, resource)),
-        )?);
+        )?;
+        request.memory = parts.extensions.get().cloned();
+        let request = Arc::new(request);
         if request.is_change() {
             return self.change(parts, &request).await;
         }

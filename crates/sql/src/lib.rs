@@ -41,6 +41,7 @@ mod compatibility;
 mod config;
 mod limits;
 mod log;
+mod memory;
 mod persistent;
 mod refusal;
 mod registry;

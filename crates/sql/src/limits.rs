@@ -44,6 +44,8 @@ pub const QUEUED_RECORDS_MAX: usize = 1_000;
 
 /// Rows of `/inserts-stream` that the brokers have not acknowledged.
 pub const INSERTS_UNDER_WAY_MAX: usize = 1_000;
+/// The estimated memory of those rows, unless there is only one.
+pub const INSERTS_COST_MAX: usize = 4 << 20;
 
 /// Lines that wait for the processing log. The server counts further lines, and drops them.
 pub const LOG_LINES_MAX: usize = 10_000;

@@ -6,6 +6,7 @@
 mod answer;
 mod connectors;
 mod loggers;
+mod memory;
 mod permissions;
 mod plugins;
 mod route;
@@ -84,6 +85,7 @@ pub(crate) fn service(
         .ready(move || for_ready.herder.health())
         .metrics(move |out| out.push_str(&for_metrics.metrics().to_string()))
         .errors(error_answer)
+        .with_estimate(memory::estimate)
         .guarded(authorizer, ROUTES)
 }
 

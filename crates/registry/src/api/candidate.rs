@@ -123,6 +123,7 @@ impl<'a> Call<'a> {
             }
         }
         let mut schema = Schema { schema_type, references, metadata, rule_set, text: text.into() };
+        self.reserve_for(subject.context(), &schema)?;
         let parsed = self.store.parse(subject.context(), &schema, deleted).map_err(invalid)?;
         schema.text = parsed.canonical().into();
         // Nobody could register or import the stored text again.

@@ -65,6 +65,7 @@ impl Call<'_> {
             if !objections.is_empty() {
                 break;
             }
+            self.reserve_for(subject.context(), &registered.schema)?;
             let old = self.store.parse(subject.context(), &registered.schema, Deleted::Included);
             let old = old.map_err(|error| {
                 Code::InvalidSchema.because(format_args!(

@@ -7,6 +7,7 @@ mod candidate;
 mod compatibility;
 mod delete;
 mod ids;
+mod memory;
 mod register;
 mod request;
 mod routes;
@@ -15,6 +16,7 @@ mod subjects;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use memory::estimate;
 pub(crate) use request::{Request, canonical_path};
 pub use routes::ROUTES;
 
@@ -150,6 +152,7 @@ impl<'a> Call<'a> {
         let Some(format) = self.request.text("format").filter(|format| !format.is_empty()) else {
             return Ok(Cow::Borrowed(schema));
         };
+        self.reserve_for(context, schema)?;
         let parsed = self.store.parse(context, schema, Deleted::Included);
         Ok(match parsed.map_err(candidate::invalid)?.formatted(&format.to_ascii_lowercase()) {
             Some(text) => Cow::Owned(Schema { text: text.into(), ..schema.clone() }),

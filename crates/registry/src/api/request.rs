@@ -5,6 +5,7 @@ use crate::error::{Code, Refusal};
 use crate::store::{DEFAULT_CONTEXT, Deleted, Subject};
 use axum::http::Method;
 use bytes::Bytes;
+use headwater_http::internal::{Memory, shortened};
 use percent_encoding::percent_decode_str;
 use serde::de::DeserializeOwned;
 use std::borrow::Cow;
@@ -16,6 +17,8 @@ pub(crate) struct Request {
     pub path: Vec<String>,
     query: Vec<(String, String)>,
     pub body: Bytes,
+    /// Present if the request has come through the HTTP server.
+    pub memory: Option<Memory>,
     pub(super) allows: Allows,
 }
 
@@ -29,7 +32,7 @@ impl Request {
     ) -> Result<Self, Refusal> {
         let (context, path) = split_path(path)?;
         let query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
-        Ok(Self { method, context, path, query, body, allows })
+        Ok(Self { method, context, path, query, body, memory: None, allows })
     }
 
     /// Whether it may have to write.
@@ -92,7 +95,8 @@ impl Request {
             return Err(Code::BadRequest.because("The request's body is not a JSON object."));
         }
         serde_json::from_slice(body).map_err(|error| {
-            Code::BadRequest.because(format_args!("The request's body is wrong: {error}."))
+            Code::BadRequest
+                .because(format_args!("The request's body is wrong: {}.", shortened(error)))
         })
     }
 }

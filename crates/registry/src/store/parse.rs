@@ -1,6 +1,7 @@
 //! Parses a schema together with all that it refers to, and tells whether two texts are one schema.
 
 use super::{Reference, Registered, Schema, Store, Subject};
+use headwater_http::internal::text_cost;
 use headwater_schemas::limits::{IMPORTS_BYTES_MAX, IMPORTS_MAX};
 use headwater_schemas::{Import, InvalidSchema, ParsedSchema};
 use sha2::{Digest, Sha256};
@@ -39,6 +40,14 @@ impl Store {
     ) -> Result<ParsedSchema, InvalidSchema> {
         let imports = self.imports(context, &schema.references, deleted)?;
         ParsedSchema::parse(schema.schema_type, &schema.text, &imports)
+    }
+
+    /// The estimated memory of [`Store::parse`]. That reports a bad reference itself.
+    pub(crate) fn cost(&self, context: &str, schema: &Schema) -> usize {
+        let imports =
+            self.imports(context, &schema.references, Deleted::Included).unwrap_or_default();
+        let costs = imports.iter().map(|import| text_cost(import.text()));
+        costs.fold(text_cost(&schema.text), usize::saturating_add)
     }
 
     /// Each import stands after those that it needs. Of two with one name the first counts.

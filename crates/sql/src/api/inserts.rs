@@ -4,19 +4,21 @@
 
 use super::{Server, read, refusal};
 use crate::access::Caller;
-use crate::limits::{INSERTS_UNDER_WAY_MAX, READ_TIME_MAX, TOPICS_INTERVAL};
+use crate::limits::{INSERTS_COST_MAX, INSERTS_UNDER_WAY_MAX, READ_TIME_MAX, TOPICS_INTERVAL};
+use crate::memory::{RowCost, rejected};
 use crate::refusal::{Outcome, Refusal};
 use crate::shared::{Shared, blocking, now_ms};
 use crate::statements::borrowed;
 use crate::topics;
 use crate::transient::{Layout, Reply};
+use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use axum::response::Response;
 use bytes::Bytes;
 use headwater_http::Pieces;
-use headwater_http::internal::{Operation, Resource};
+use headwater_http::internal::{Memory, Operation, Resource, Tier};
 use headwater_sql_formats::rest::ObjectReader;
 use headwater_sql_plan::{Inserter, NewRecord};
 use headwater_sql_query::Form;
@@ -34,6 +36,7 @@ struct Head {
 
 pub(super) async fn handle(
     State(shared): Server,
+    Extension(memory): Extension<Memory>,
     mut caller: Caller,
     head: Parts,
     mut body: Bytes,
@@ -63,7 +66,8 @@ pub(super) async fn handle(
             let (mut checked, topics) = (Instant::now(), std::slice::from_ref(&known.topic));
             let mut revoked = pin!(caller.revoked(&shared, Operation::Write, topics));
             loop {
-                insert(&shared, &inserter, body, &mut reply, rest.as_ref(), &mut done).await?;
+                insert(&shared, &memory, &inserter, body, &mut reply, rest.as_ref(), &mut done)
+                    .await?;
                 let Some(rest) = &rest else { return Ok(()) };
                 // A client may wait for the head of the answer before it sends a row.
                 flush(&mut reply, Some(rest)).await?;
@@ -148,17 +152,19 @@ fn next(body: &mut Bytes) -> Option<Outcome<Bytes>> {
 /// `done` counts the rows that the brokers have acknowledged. A client that leaves does not stop the work on this piece.
 async fn insert(
     shared: &Shared,
+    memory: &Memory,
     inserter: &Arc<Inserter>,
     mut body: Bytes,
     reply: &mut Reply,
     pieces: Option<&Pieces>,
     done: &mut u64,
 ) -> Outcome {
+    let row_cost = RowCost::new(inserter.columns());
     while !body.trim_ascii_start().is_empty() {
-        let (inserter, mut rest) = (Arc::clone(inserter), body);
-        let encode = move || Ok((encode(&inserter, &mut rest), rest));
-        let ((records, outcome), rest) = blocking(encode).await?;
-        body = rest;
+        let (rows, cost) = next_rows(&mut body, &row_cost);
+        let reservation = memory.reserve(Tier::Middle, cost).await.map_err(rejected)?;
+        let inserter = Arc::clone(inserter);
+        let (records, outcome) = blocking(move || Ok(encode(&inserter, rows))).await?;
         let (mut deliveries, mut sent) = (Vec::new(), Ok(()));
         for record in &records {
             match shared.producer.send(borrowed(record)).await {
@@ -175,19 +181,38 @@ async fn insert(
             *done += 1;
         }
         sent.and(outcome)?;
+        // A client that reads slowly must not keep the memory.
+        drop((records, reservation));
         flush(reply, pieces).await?;
     }
     Ok(())
 }
 
-/// The records of the next rows, and the reason if a bad row follows them.
-fn encode(inserter: &Inserter, body: &mut Bytes) -> (Vec<NewRecord>, Outcome) {
+/// Cuts the next rows off the body, and estimates their memory. Only the last one may be malformed.
+fn next_rows(body: &mut Bytes, row_cost: &RowCost) -> (Vec<Outcome<Bytes>>, usize) {
+    let (mut rows, mut sum, mut rest) = (Vec::new(), 0_usize, body.clone());
+    while rows.len() < INSERTS_UNDER_WAY_MAX && !matches!(rows.last(), Some(Err(_))) {
+        let Some(row) = next(&mut rest) else {
+            body.clear();
+            break;
+        };
+        let with_row = sum.saturating_add(row.as_ref().map_or(0, |json| row_cost.of(json)));
+        if with_row > INSERTS_COST_MAX && !rows.is_empty() {
+            break;
+        }
+        rows.push(row);
+        (sum, *body) = (with_row, rest.clone());
+    }
+    (rows, sum)
+}
+
+/// The records of the rows, and the reason if a bad row follows them.
+fn encode(inserter: &Inserter, rows: Vec<Outcome<Bytes>>) -> (Vec<NewRecord>, Outcome) {
     let (reader, mut records) = (ObjectReader::new(inserter.columns()), Vec::new());
-    let outcome =
-        std::iter::from_fn(|| next(body)).take(INSERTS_UNDER_WAY_MAX).try_for_each(|json| {
-            let row = reader.read(&json?).map_err(Refusal::bad_request)?;
-            records.push(inserter.record(&row, now_ms())?);
-            Ok(())
-        });
+    let outcome = rows.into_iter().try_for_each(|json| {
+        let row = reader.read(&json?).map_err(Refusal::bad_request)?;
+        records.push(inserter.record(&row, now_ms())?);
+        Ok(())
+    });
     (records, outcome)
 }

@@ -14,16 +14,17 @@ use crate::session::{Request, Session};
 use crate::shared::Shared;
 use crate::statements::Script;
 use crate::transient::{self, Layout};
-use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, get, post};
+use axum::{Extension, Router};
 use bytes::Bytes;
 use headwater_client::admin::DescribeCluster;
 use headwater_client::internal::Page;
 use headwater_http::Service;
+use headwater_http::internal::{Memory, shortened};
 use headwater_sql_query::Form;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, json};
@@ -34,7 +35,7 @@ use tokio::time::timeout;
 
 /// The release of ksqlDB whose API the server has. Clients choose their requests by it.
 const API_VERSION: &str = "0.29.0";
-const INSERTS_PATH: &str = "/inserts-stream";
+pub(crate) const INSERTS_PATH: &str = "/inserts-stream";
 
 type Server = State<Arc<Shared>>;
 
@@ -50,6 +51,7 @@ pub(crate) fn service(shared: &Arc<Shared>) -> Service {
     Service::new(SERVICE, router)
         .guarded(shared.authorizer.clone(), ROUTES)
         .with_http2()
+        .with_estimate(crate::memory::estimate)
         .metrics(move |out| out.push_str(&metrics(&measured).to_string()))
         .in_pieces(|path| path == INSERTS_PATH)
         .errors(|status, text| refusal(status, text).into_response())
@@ -81,8 +83,9 @@ fn refusal(status: StatusCode, text: &str) -> Refusal {
 }
 
 fn read<T: DeserializeOwned>(body: &[u8]) -> Outcome<T> {
-    serde_json::from_slice(body)
-        .map_err(|error| Refusal::bad_request(format_args!("the body is not as expected: {error}")))
+    serde_json::from_slice(body).map_err(|error| {
+        Refusal::bad_request(format_args!("the body is not as expected: {}", shortened(error)))
+    })
 }
 
 /// Reads a request, and waits for the command that it names.
@@ -102,13 +105,14 @@ async fn begin(shared: &Shared, caller: Caller, body: &[u8]) -> Outcome<(String,
 
 async fn statements(
     State(shared): Server,
+    Extension(memory): Extension<Memory>,
     caller: Caller,
     head: Parts,
     body: Bytes,
 ) -> Outcome<Response> {
     let (script, session) = begin(&shared, caller, &body).await?;
     let authorization = head.headers.get(header::AUTHORIZATION);
-    Ok(Script { shared: &shared, session, authorization }.run(&script).await)
+    Ok(Script { shared: &shared, session, authorization }.run(&script, &memory).await)
 }
 
 async fn query(

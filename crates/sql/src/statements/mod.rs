@@ -10,6 +10,7 @@ pub(crate) use connectors::ConnectApi;
 use crate::access::{Caller, Rule, check_names};
 use crate::catalogue::{Content, QUERY, SOURCE};
 use crate::limits::{ANSWER_BYTES_MAX, COMMANDS_MAX, WARNINGS_MAX};
+use crate::memory::{entity_cost, rejected, statement_cost};
 use crate::persistent::statistics::{self, ByQuery};
 use crate::refusal::{Outcome, Refusal, as_json};
 use crate::session::Session;
@@ -18,6 +19,7 @@ use crate::topics::{self, Topics};
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use headwater_http::Principal;
+use headwater_http::internal::Memory;
 use headwater_sql_query::entity::{self, Live, entity};
 use headwater_sql_syntax::{Describe, Listing, Name, Piece, Statement, parse_statement, split};
 use parking_lot::Mutex;
@@ -59,13 +61,15 @@ pub(crate) struct Script<'a> {
 }
 
 impl Script<'_> {
-    pub async fn run(mut self, script: &str) -> Response {
+    pub async fn run(mut self, script: &str, memory: &Memory) -> Response {
         let pieces = match split(script) {
             Ok(pieces) => pieces,
             Err(error) => return Refusal::from(error).into_response(),
         };
         self.shared.catalogue.catch_up().await;
         let (mut entities, mut warnings, mut bytes) = (Vec::new(), Vec::new(), 0);
+        // The memory of the entities, and of the text that variables have added to statements.
+        let mut kept = 0;
         for piece in pieces {
             let text = without_secrets(piece.text);
             if bytes > ANSWER_BYTES_MAX {
@@ -73,10 +77,16 @@ impl Script<'_> {
                     "the answer is too long; send the remaining statements in another request";
                 return Refusal::bad_statement(reason).of_statement(text, entities);
             }
+            let length = piece.substituted(&self.session.variables).map_or(0, |it| it.len());
+            kept += length.saturating_sub(piece.text.len());
+            if let Err(rejection) = memory.grow_to(kept + statement_cost(piece.text)) {
+                return rejected(rejection).of_statement(text, entities);
+            }
             match self.run_one(&piece, &mut warnings).await {
                 Ok(None) => {}
                 Ok(Some(entity)) => {
-                    bytes += entity.to_string().len();
+                    let json = entity.to_string();
+                    (bytes, kept) = (bytes + json.len(), kept + entity_cost(&json));
                     entities.push(entity);
                 }
                 Err(refusal) => return refusal.of_statement(text, entities),
