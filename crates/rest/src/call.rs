@@ -4,11 +4,13 @@ use crate::caller::Caller;
 use crate::limits::PLAIN_BODY_BYTES_MAX;
 use crate::refusal::{Outcome, Refusal};
 use crate::server::Shared;
+use crate::unicode::{BOM, to_utf8};
 use axum::extract::{FromRequest, FromRequestParts, Query, RawPathParams, Request};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use headwater_http::Pieces;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -16,8 +18,6 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 pub(crate) const JSON: &str = "application/json";
-/// Programs on Windows put it in front of UTF-8.
-const BOM: &[u8] = "\u{feff}".as_bytes();
 
 pub(crate) struct Call {
     pub shared: Arc<Shared>,
@@ -25,6 +25,18 @@ pub(crate) struct Call {
     pub head: Parts,
     pub body: Bytes,
     params: RawPathParams,
+}
+
+/// A body that was sent in UTF-16 or UTF-32. It keeps the original, which holds its share of the server's memory limit.
+struct Converted {
+    text: String,
+    _original: Bytes,
+}
+
+impl AsRef<[u8]> for Converted {
+    fn as_ref(&self) -> &[u8] {
+        self.text.as_bytes()
+    }
 }
 
 impl FromRequest<Arc<Shared>> for Call {
@@ -38,6 +50,12 @@ impl FromRequest<Arc<Shared>> for Call {
         // The server has read the body, within its limit.
         let body = axum::body::to_bytes(body, usize::MAX).await;
         let body = body.map_err(|error| Refusal::new(400, error))?;
+        // The server finds the ends of pieces only in UTF-8.
+        let converted = head.extensions.get::<Pieces>().is_none().then(|| to_utf8(&body));
+        let body = match converted.flatten() {
+            Some(text) => Bytes::from_owner(Converted { text, _original: body }),
+            None => body,
+        };
         let body = if body.starts_with(BOM) { body.slice(BOM.len()..) } else { body };
         let caller = Caller::of(shared, &mut head);
         let caller = caller.ok_or_else(|| Refusal::new(500, "The request has no caller"))?;

@@ -22,8 +22,8 @@ pub(crate) struct Caller {
     login: Option<HeaderValue>,
     /// From this time on, [`Caller::renew`] checks the login and reads the permissions again.
     pub expiry: Instant,
-    /// The decisions on schemas, so that a denial does not cost a call to the registry for each record.
-    pub schemas: Mutex<BTreeMap<SchemaId, Outcome<()>>>,
+    /// The decisions by id and subject, so that a denial does not cost a call to the registry for each record.
+    pub schemas: Mutex<BTreeMap<SchemaId, BTreeMap<String, Outcome<()>>>>,
 }
 
 impl Caller {

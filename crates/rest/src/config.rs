@@ -8,6 +8,7 @@ use headwater_http::HttpSettings;
 use headwater_http::internal::{cap_numbers, log_warnings, unknown_settings, with_providers};
 use headwater_producer::ProducerConfig;
 use headwater_registry_client::RegistryClient;
+use headwater_registry_client::formats::internal::{JsonForm, JsonStyle};
 use headwater_settings::internal::{at_least, flag, number, take, take_table, text};
 use headwater_settings::{Finding, Properties, Setting, Settings};
 use std::collections::BTreeMap;
@@ -16,6 +17,8 @@ use std::time::Duration;
 
 const DEFAULT_PORT: u16 = 8082;
 const REGISTRY: &str = "schema.registry.";
+/// The value of `api.compatibility` for clients that rely on the behaviour of that release.
+const LEGACY: &str = "0.1.1";
 
 const USE_QUOTA: &str = "give the proxy's Kafka user a quota";
 const USE_ACLS: &str = "limit the callers with ACLs";
@@ -31,6 +34,8 @@ headwater_settings::table! {
     HOST_NAME = text("host.name");
     SERVES_V2 = flag("api.v2.enable").or("true");
     SERVES_V3 = flag("api.v3.enable").or("true");
+    COMPATIBILITY = text("api.compatibility").one_of(&["confluent", LEGACY]).or("confluent");
+    UNKNOWN_FIELDS = text("avro.unknown.fields").one_of(&["ignore", "reject"]);
     INSTANCE_TIMEOUT = at_least("consumer.instance.timeout.ms", 0).or("300000");
     INSTANCES = at_least("consumer.instances.max", 0);
     FETCH_WAIT = at_least("consumer.request.timeout.ms", 0).or("1000");
@@ -83,6 +88,9 @@ pub struct RestConfig {
     pub(crate) host_name: Option<String>,
     pub(crate) serves_v2: bool,
     pub(crate) serves_v3: bool,
+    /// Whether it keeps the stored bytes, field names and error codes in which 0.1.1 differed from Confluent's proxy.
+    pub(crate) is_legacy: bool,
+    pub(crate) ignores_unknown_fields: bool,
     pub(crate) admin: (Security, ClientConfig),
     pub(crate) producer: (Security, ProducerConfig),
     /// Whether the records of a request wait for those of others, because the user has set `linger.ms`.
@@ -115,6 +123,11 @@ impl RestConfig {
         with_providers(given, |resolved| Self::parse(resolved, warnings))
     }
 
+    /// The JSON of keys and values that have a schema.
+    pub(crate) fn json_style(&self) -> JsonStyle {
+        JsonStyle::from(if self.is_legacy { JsonForm::Standard } else { JsonForm::Confluent })
+    }
+
     fn parse(mut given: Properties, warnings: &mut Vec<Finding>) -> Result<Self, ConfigError> {
         cap_numbers(TABLE, &mut given);
         // The proxy's own settings come first, because some of them begin with `consumer.`.
@@ -141,12 +154,15 @@ impl RestConfig {
         warnings.extend(unknown_settings(&known, given.keys()));
 
         let http = HttpSettings::from_properties(own.given(), DEFAULT_PORT);
+        let is_legacy = own.text(COMPATIBILITY) == LEGACY;
         let mut config = Self {
             http: http.map_err(|error| ConfigError(error.to_string()))?,
             advertised: advertised(own.get(ADVERTISED))?,
             host_name: own.value(HOST_NAME),
             serves_v2: own.flag(SERVES_V2),
             serves_v3: own.flag(SERVES_V3),
+            is_legacy,
+            ignores_unknown_fields: own.get(UNKNOWN_FIELDS).map_or(!is_legacy, |it| it == "ignore"),
             admin: Security::with_config(admin, ClientConfig::from_properties)
                 .map_err(about("client.* or admin.*"))?,
             lingers: producer.contains_key("linger.ms"),

@@ -32,15 +32,18 @@ mod caller;
 mod config;
 mod decode;
 mod encode;
+mod encoders;
 mod format;
 mod lenient;
 mod limits;
 mod lookup;
+mod members;
 mod refusal;
 mod routes;
 mod send;
 mod server;
 mod subjects;
+mod unicode;
 mod v2;
 mod v3;
 

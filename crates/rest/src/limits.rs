@@ -25,9 +25,17 @@ pub(crate) const ENCODERS_MAX: usize = 1_000;
 pub(crate) const ENCODER_BYTES_MAX: usize = 4 << 20;
 /// After this time the proxy asks the registry again, because a subject may have been deleted.
 pub(crate) const ENCODER_AGE_MAX: Duration = Duration::from_secs(60);
+/// The same for a subject's latest schema. Data that does not fit it makes the proxy ask at once.
+pub(crate) const LATEST_AGE_MAX: Duration = Duration::from_secs(1);
+/// A request waits so long for the renewal of an encoder, and then takes the old one.
+pub(crate) const RENEWAL_WAIT: Duration = Duration::from_secs(5);
+/// The time from a failed renewal to the next attempt.
+pub(crate) const RENEWAL_PAUSE: Duration = Duration::from_secs(15);
 
 /// The cache of the schemas' subjects is emptied beyond this count.
 pub(crate) const SCHEMAS_MAX: usize = 10_000;
+/// That cache has no entry for a longer subject, because a request can name any subject.
+pub(crate) const CACHED_SUBJECT_BYTES_MAX: usize = 1 << 10;
 
 /// A long request reads its caller's permissions again after this time.
 pub(crate) const PERMISSIONS_AGE_MAX: Duration = Duration::from_secs(1);

@@ -35,7 +35,8 @@ impl Call {
     }
 
     pub fn no_topic(&self) -> Refusal {
-        let code = if self.is_v3() { code::UNKNOWN_TOPIC_OR_PARTITION } else { code::NO_TOPIC };
+        let is_legacy = self.shared.config.is_legacy && !self.is_v3();
+        let code = if is_legacy { code::NO_TOPIC } else { code::UNKNOWN_TOPIC_OR_PARTITION };
         Refusal::new(code, format_args!("The topic {} does not exist", self.name("topic")))
     }
 
@@ -82,6 +83,13 @@ impl Call {
             offsets.extend(listed?.offset.map(|offset| (key.partition, offset)));
         }
         Ok(offsets)
+    }
+
+    /// The first offset and the end offset of one partition.
+    pub async fn offset_range(&self, partition: i32) -> Outcome<(Option<i64>, Option<i64>)> {
+        let mut first = self.offsets(&[partition], OffsetSpec::Earliest, false).await?;
+        let mut end = self.offsets(&[partition], OffsetSpec::Latest, false).await?;
+        Ok((first.remove(&partition), end.remove(&partition)))
     }
 
     pub async fn configs(

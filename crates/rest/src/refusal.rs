@@ -18,13 +18,15 @@ pub(crate) mod code {
     pub const KAFKA_BAD_REQUEST: u32 = 40002;
     pub const UNAUTHENTICATED: u32 = 40101;
     pub const UNAUTHORIZED: u32 = 40301;
+    /// Only for `api.compatibility=0.1.1`.
     pub const NO_TOPIC: u32 = 40401;
     pub const NO_PARTITION: u32 = 40402;
     pub const NO_INSTANCE: u32 = 40403;
-    /// Version 3 has it in place of `NO_TOPIC`.
     pub const UNKNOWN_TOPIC_OR_PARTITION: u32 = 40403;
     pub const FORMAT_MISMATCH: u32 = 40601;
     pub const REGISTRY: u32 = 40801;
+    /// A consumer instance cannot decode a record.
+    pub const DESERIALIZATION: u32 = 40801;
     pub const INSTANCE_EXISTS: u32 = 40902;
     pub const ILLEGAL_STATE: u32 = 40903;
     pub const NO_KEY_SCHEMA: u32 = 42201;
@@ -32,6 +34,8 @@ pub(crate) mod code {
     pub const CONVERSION: u32 = 42203;
     pub const CONSUMER_CONFIG: u32 = 42204;
     pub const INVALID_SCHEMA: u32 = 42205;
+    /// The registry lacks a schema, or does not accept it for the subject.
+    pub const SERIALIZATION: u32 = 42207;
     pub const KAFKA: u32 = 50002;
     pub const KAFKA_RETRIABLE: u32 = 50003;
 }

@@ -136,6 +136,7 @@ routes! {
     DELETE topic!("/configs/{name}") => configs::reset, "reset a topic config", Topic(AlterConfigs);
     GET topic!("/partitions") => topics::partitions, "list partitions", Topic(Describe);
     GET topic!("/partitions/{partition}") => topics::partition, "describe a partition", Topic(Describe);
+    GET topic!("/partitions/{partition}/offset") => topics::offsets, "list offsets", Topic(Describe);
     GET topic!("/partitions/{partition}/reassignment") => topics::reassignments, "list reassignments", Cluster(Describe),
         and("DESCRIBE on the topic; `-` shows only such topics");
     GET topic!("/partitions/{partition}/replicas") => topics::replicas, "list replicas", Topic(Describe);

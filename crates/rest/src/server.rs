@@ -2,7 +2,7 @@
 
 use crate::config::RestConfig;
 use crate::decode::Decoders;
-use crate::encode::Encoders;
+use crate::encoders::Encoders;
 use crate::limits::STOP_TIME_MAX;
 use crate::refusal::Refusal;
 use crate::routes::{ROUTES, router};
@@ -18,6 +18,8 @@ use headwater_http::{Endpoint, Server, Service};
 use headwater_producer::Producer;
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -35,6 +37,8 @@ pub(crate) struct Shared {
     pub authorizer: Authorizer,
     pub producer: Producer,
     pub encoders: Encoders,
+    /// The keys and values that were encoded without some of their members.
+    pub values_with_unknown_fields: AtomicU64,
     pub decoders: Decoders,
     pub subjects: SubjectCache,
     pub instances: Instances,
@@ -86,7 +90,8 @@ impl RestProxy {
             admin,
             producer: producer.map_err(StartError::permanent)?,
             encoders: Encoders::default(),
-            decoders: Decoders::new(config.registry.as_ref()),
+            values_with_unknown_fields: AtomicU64::new(0),
+            decoders: Decoders::new(&config),
             subjects: SubjectCache::default(),
             instances: Instances::default(),
             readers: Arc::new(Semaphore::new(config.readers_max)),
@@ -139,6 +144,9 @@ fn metrics(shared: &Shared) -> String {
     page.family("headwater_rest_stream_readers")
         .help("Open streams of records.")
         .add(&[], shared.config.readers_max - shared.readers.available_permits());
+    page.family("headwater_rest_values_with_unknown_fields_total")
+        .help("Avro keys and values that were encoded without the members that their schema lacks.")
+        .add(&[], shared.values_with_unknown_fields.load(Relaxed));
     format!("{page}{}", shared.producer.metrics())
 }
 

@@ -4,7 +4,7 @@
 //! The proxy caches subjects for all callers, but never a decision.
 
 use crate::caller::Caller;
-use crate::limits::SCHEMAS_MAX;
+use crate::limits::{CACHED_SUBJECT_BYTES_MAX, SCHEMAS_MAX};
 use crate::refusal::{Outcome, Refusal, code};
 use headwater_http::internal::{AUTHORIZATION_ENABLED, Operation, Resource, topic_of_subject};
 use headwater_registry_client::Deleted;
@@ -15,8 +15,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The subjects of recent schemas. An entry does not expire, so that reading goes on while the registry is down.
+///
+/// The key has the subject of the lookup, because each context has its own ids.
 #[derive(Default)]
-pub(crate) struct SubjectCache(Mutex<BTreeMap<SchemaId, Arc<Subjects>>>);
+pub(crate) struct SubjectCache(Mutex<BTreeMap<(SchemaId, String), Arc<Subjects>>>);
 
 /// The subjects that hold one schema. Soft-deleted versions count, because their records stay readable.
 type Subjects = BTreeSet<String>;
@@ -41,31 +43,34 @@ impl Caller {
         Ok(())
     }
 
-    /// The schema belongs to a record of `topic`.
-    pub async fn need_schema(&self, id: SchemaId, topic: &str) -> Outcome<()> {
+    /// The schema belongs to a record of `topic`. The id counts in the context of `subject`.
+    pub async fn need_schema(&self, id: SchemaId, subject: &str, topic: &str) -> Outcome<()> {
         if !self.is_enforced() {
             return Ok(());
         }
-        if let Some(decision) = self.schemas.lock().get(&id) {
+        if let Some(decision) = self.schemas.lock().get(&id).and_then(|it| it.get(subject)) {
             return decision.clone();
         }
-        let cached = self.shared.subjects.0.lock().get(&id).cloned();
+        let key = (id, subject.to_owned());
+        let cached = self.shared.subjects.0.lock().get(&key).cloned();
         let subjects = match cached {
             Some(cached) if self.has_subject_in(&cached) => cached,
             // A further subject may hold the schema by now.
             cached => {
-                let mut found = self.find_subjects(id, topic).await?;
+                let mut found = self.find_subjects(id, subject, topic).await?;
                 found.extend(cached.iter().flat_map(|subjects| subjects.iter().cloned()));
                 let (found, mut cache) = (Arc::new(found), self.shared.subjects.0.lock());
                 if cache.len() >= SCHEMAS_MAX {
                     cache.clear();
                 }
-                cache.insert(id, Arc::clone(&found));
+                if subject.len() <= CACHED_SUBJECT_BYTES_MAX {
+                    cache.insert(key, Arc::clone(&found));
+                }
                 found
             }
         };
         let decision = self.decide(id, &subjects);
-        self.schemas.lock().insert(id, decision.clone());
+        self.schemas.lock().entry(id).or_default().insert(subject.to_owned(), decision.clone());
         decision
     }
 
@@ -87,10 +92,11 @@ impl Caller {
         Ok(())
     }
 
-    async fn find_subjects(&self, id: SchemaId, topic: &str) -> Outcome<Subjects> {
+    async fn find_subjects(&self, id: SchemaId, subject: &str, topic: &str) -> Outcome<Subjects> {
         let registry = self.shared.registry()?;
         if let SchemaId::Id(id) = id {
-            return Ok(registry.subjects_of(id, Deleted::Included).await?.into_iter().collect());
+            let holders = registry.subjects_of(subject, id, Deleted::Included).await?;
+            return Ok(holders.into_iter().collect());
         }
         // The search begins with the topic's own subjects.
         let mut subjects = registry.subjects("", Deleted::Included).await?;

@@ -7,8 +7,11 @@ use crate::format::Format;
 use crate::lenient;
 use crate::limits::{NAME_BYTES_MAX, SOURCES_MAX};
 use crate::lookup::is_topic_name;
+use crate::members::Members;
 use crate::refusal::{Outcome, Refusal, code};
-use headwater_consumer::{CommittedOffset, Consumer, OffsetReset, StartAt, TopicPartition};
+use headwater_consumer::{
+    CommittedOffset, Consumer, Isolation, OffsetReset, StartAt, TopicPartition,
+};
 use headwater_http::internal::{Operation, Resource};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
@@ -16,6 +19,23 @@ use std::collections::BTreeSet;
 use std::str::FromStr;
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// The proxy ignores the settings that only tune a consumer, such as `auto.commit.interval.ms`.
+const SETTINGS: Members = Members {
+    known: &[
+        "name",
+        "format",
+        "key.format",
+        "auto.offset.reset",
+        "auto.commit.enable",
+        "enable.auto.commit",
+        "auto.commit.interval.ms",
+        "isolation.level",
+        "fetch.min.bytes",
+        "consumer.request.timeout.ms",
+    ],
+    prefixes: &["format", "offset", "commit", "autocommit", "isolation"],
+};
 
 #[derive(Deserialize)]
 struct Subscription {
@@ -70,6 +90,7 @@ impl Place {
 
 pub(crate) async fn create(call: Call) -> Outcome {
     let (settings, config) = (Settings(call.json()?), &call.shared.config);
+    SETTINGS.check(&call, &call.body)?;
     let name = match settings.text("id").or_else(|| settings.text("name")) {
         Some(name) => name,
         None => {
@@ -83,10 +104,14 @@ pub(crate) async fn create(call: Call) -> Outcome {
         return Err(Refusal::new(code::CONSUMER_CONFIG, message));
     }
     let format = settings.read("format", Format::of_name)?.unwrap_or(Format::Binary);
-    if format.schema_type().is_some() {
+    let key_format = settings.read("key.format", Format::of_name)?;
+    if format.schema_type().or(key_format.and_then(Format::schema_type)).is_some() {
         call.shared.registry()?;
     }
     let mut own = config.consumer.1.clone().group(group);
+    if let Some(wanted) = settings.text("isolation.level").filter(|_| !config.is_legacy) {
+        check_isolation(&wanted, own.settings.isolation)?;
+    }
     let commits_by_default = own.settings.auto_commit_ms.take().is_some();
     let reset = settings.read("auto.offset.reset", |value| match value {
         "earliest" | "smallest" => Some(OffsetReset::Earliest),
@@ -96,16 +121,19 @@ pub(crate) async fn create(call: Call) -> Outcome {
     })?;
     own.settings.offset_reset = reset.unwrap_or(own.settings.offset_reset);
     let commits = settings.parsed("auto.commit.enable")?.or(settings.parsed("enable.auto.commit")?);
-    let wait = settings.parsed("consumer.request.timeout.ms")?.map(Duration::from_millis);
-    let bytes_min = settings.parsed("fetch.min.bytes")?.unwrap_or(config.fetch_bytes_min);
+    let wait =
+        settings.parsed("consumer.request.timeout.ms")?.or(settings.parsed("requestWaitMs")?);
+    let bytes_min = settings.parsed("fetch.min.bytes")?.or(settings.parsed("responseMinBytes")?);
+    let bytes_min: i64 = bytes_min.unwrap_or(config.fetch_bytes_min);
     call.shared.instances.insert(&call, &name, |listed| {
         let consumer = Consumer::with_security(own, config.consumer.0.clone());
         Ok(Instance {
             consumer: consumer.map_err(|error| Refusal::new(code::CONSUMER_CONFIG, error))?,
             format,
+            key_format,
             source: Source::Nothing,
             commits: commits.unwrap_or(commits_by_default),
-            fetch_wait: wait.unwrap_or(config.fetch_wait),
+            fetch_wait: wait.map_or(config.fetch_wait, Duration::from_millis),
             fetch_bytes_min: usize::try_from(bytes_min).unwrap_or_default(),
             unreported: None,
             stopped: Default::default(),
@@ -117,6 +145,18 @@ pub(crate) async fn create(call: Call) -> Outcome {
     let url =
         format!("{}/consumers/{}/instances/{}", call.base_url(), escaped(group), escaped(&name));
     Ok(answer(&json!({ "instance_id": name, "base_uri": url })))
+}
+
+/// The proxy's settings choose the level. A client that needs another one must learn that it does not get it.
+fn check_isolation(wanted: &str, actual: Isolation) -> Outcome<()> {
+    let actual = match actual {
+        Isolation::ReadCommitted => "read_committed",
+        Isolation::ReadUncommitted => "read_uncommitted",
+    };
+    wanted.eq_ignore_ascii_case(actual).then_some(()).ok_or_else(|| {
+        let fix = "To change that, set consumer.isolation.level on the proxy";
+        Refusal::new(422, format_args!("All instances have the isolation.level {actual}. {fix}"))
+    })
 }
 
 /// Clients give numbers and flags as strings, or as they are.
@@ -160,6 +200,14 @@ impl Instance {
             tracing::warn!(%error, "a consumer instance could not commit its offsets");
         }
     }
+
+    fn go_to(&mut self, places: Vec<(TopicPartition, StartAt)>) -> Outcome {
+        for (partition, to) in places {
+            self.consumer.seek(&partition, to)?;
+        }
+        self.unreported = None;
+        Ok(no_content())
+    }
 }
 
 fn exclusive() -> Refusal {
@@ -176,7 +224,12 @@ pub(crate) async fn subscribe(call: Call) -> Outcome {
     let (wanted, mut instance) = (call.json::<Subscription>()?, call.instance().await?);
     match (wanted.topics, wanted.topic_pattern, &instance.source) {
         (None, None, _) => return Err(Refusal::new(422, "Give topics or a topic_pattern")),
-        (Some(topics), None, Source::Nothing | Source::Topics(_)) => {
+        (Some(topics), None, _) if topics.is_empty() => {
+            instance.commit_before_leaving(&call).await;
+            instance.consumer.unsubscribe();
+            instance.source = Source::NoTopics;
+        }
+        (Some(topics), None, Source::Nothing | Source::NoTopics | Source::Topics(_)) => {
             check_count(topics.len())?;
             if let Some(wrong) = topics.iter().find(|name| !is_topic_name(name)) {
                 return Err(Refusal::new(422, format_args!("No topic can have the name {wrong}")));
@@ -185,7 +238,7 @@ pub(crate) async fn subscribe(call: Call) -> Outcome {
             instance.consumer.subscribe(topics.iter().map(String::as_str))?;
             instance.source = Source::Topics(topics);
         }
-        (None, Some(text), Source::Nothing | Source::Pattern(_)) => {
+        (None, Some(text), Source::Nothing | Source::NoTopics | Source::Pattern(_)) => {
             let pattern = Pattern::subscribe(&call, &mut instance.consumer, &text).await?;
             instance.source = Source::Pattern(pattern);
         }
@@ -201,7 +254,7 @@ pub(crate) async fn subscription(call: Call) -> Outcome {
         Source::Pattern(_) => {
             instance.consumer.assignment().into_keys().map(|it| it.topic.to_string()).collect()
         }
-        Source::Nothing | Source::Partitions => Vec::new(),
+        Source::Nothing | Source::NoTopics | Source::Partitions => Vec::new(),
     };
     topics.dedup();
     topics.retain(|topic| call.caller.may_read(topic));
@@ -256,24 +309,24 @@ pub(crate) async fn seek(call: Call) -> Outcome {
         let time = time.map_err(|error| Refusal::new(422, format_args!("timestamp: {error}")))?;
         places.push((place.partition(&call)?, StartAt::Timestamp(time.as_millisecond().max(0))));
     }
-    go_to(&call, places).await
+    call.instance().await?.go_to(places)
 }
 
 pub(crate) async fn seek_to_beginning(call: Call) -> Outcome {
-    go_to(&call, partitions(&call)?.into_iter().map(|it| (it, StartAt::Earliest)).collect()).await
+    seek_all(&call, StartAt::Earliest).await
 }
 
 pub(crate) async fn seek_to_end(call: Call) -> Outcome {
-    go_to(&call, partitions(&call)?.into_iter().map(|it| (it, StartAt::Latest)).collect()).await
+    seek_all(&call, StartAt::Latest).await
 }
 
-async fn go_to(call: &Call, places: Vec<(TopicPartition, StartAt)>) -> Outcome {
-    let mut instance = call.instance().await?;
-    for (partition, to) in places {
-        instance.consumer.seek(&partition, to)?;
+/// As in Java, an empty list means all assigned partitions.
+async fn seek_all(call: &Call, to: StartAt) -> Outcome {
+    let (mut wanted, mut instance) = (partitions(call)?, call.instance().await?);
+    if wanted.is_empty() && !call.shared.config.is_legacy {
+        wanted = instance.readable_partitions(&call.caller);
     }
-    instance.unreported = None;
-    Ok(no_content())
+    instance.go_to(wanted.into_iter().map(|partition| (partition, to)).collect())
 }
 
 /// A client names the last record that it has read. Kafka stores the offset behind it. An empty list commits nothing.

@@ -6,7 +6,7 @@
 use super::instances::{Instance, missing};
 use crate::call::{Call, typed, write};
 use crate::caller::Caller;
-use crate::decode::Undecoded;
+use crate::decode::{Undecoded, has_text_key};
 use crate::format::Format;
 use crate::limits::{FETCH_WAIT_MAX, GATHER_WAIT};
 use crate::refusal::{Outcome, Refusal, code};
@@ -43,6 +43,7 @@ impl Drop for Rewind {
 /// An answer that grows.
 struct Page {
     format: Format,
+    key_format: Option<Format>,
     /// The records so far, each with a comma behind it, behind a bracket.
     text: Vec<u8>,
     text_bytes_max: usize,
@@ -71,6 +72,7 @@ pub(crate) async fn records(mut call: Call) -> Outcome {
     let deadline = Instant::now() + wait.unwrap_or(instance.fetch_wait).min(FETCH_WAIT_MAX);
     let mut page = Page {
         format: instance.format,
+        key_format: instance.key_format,
         text: vec![b'['],
         text_bytes_max: shared.config.answer_bytes_max,
         count: 0,
@@ -176,9 +178,10 @@ impl Page {
             let start = self.text.len();
             if let Err(error) = self.add(caller, record).await {
                 self.text.truncate(start);
+                let is_legacy = caller.shared.config.is_legacy;
                 let refusal = match error {
                     Undecoded::Record(why) => Refusal::new(
-                        code::KAFKA,
+                        if is_legacy { code::KAFKA } else { code::DESERIALIZATION },
                         format_args!("{why}. To skip the record, set the position behind it"),
                     ),
                     Undecoded::Denied(why) => Refusal::new(code::UNAUTHORIZED, why),
@@ -197,11 +200,15 @@ impl Page {
     }
 
     async fn add(&mut self, caller: &Caller, record: &Record) -> Result<(), Undecoded> {
+        // Many producers write a plain string as the key of a value that has a schema.
+        let is_text = self.format.schema_type().is_some() && has_text_key(record);
+        let key_format =
+            self.key_format.or(Some(if is_text { Format::String } else { self.format }));
         let (text, format) = (&mut self.text, Some(self.format));
         text.extend_from_slice(br#"{"topic":"#);
         write(record.topic(), text);
         text.extend_from_slice(br#","key":"#);
-        caller.shared.decoders.append(caller, record, Part::Key, format, text).await?;
+        caller.shared.decoders.append(caller, record, Part::Key, key_format, text).await?;
         text.extend_from_slice(br#","value":"#);
         caller.shared.decoders.append(caller, record, Part::Value, format, text).await?;
         // Writing to a vector cannot fail.

@@ -23,6 +23,8 @@ use tokio::time::{Instant, timeout};
 pub(super) struct Instance {
     pub consumer: Consumer,
     pub format: Format,
+    /// Without it keys have `format` too.
+    pub key_format: Option<Format>,
     pub source: Source,
     /// Whether a request for more records commits the earlier ones.
     pub commits: bool,

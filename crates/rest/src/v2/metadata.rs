@@ -3,7 +3,7 @@
 use crate::call::{Call, answer};
 use crate::lookup::only;
 use crate::refusal::Outcome;
-use headwater_client::admin::{ConfigResource, OffsetSpec, PartitionDescription};
+use headwater_client::admin::{ConfigResource, PartitionDescription};
 use headwater_http::internal::Operation;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -37,10 +37,8 @@ pub(crate) async fn partition(call: Call) -> Outcome {
 }
 
 pub(crate) async fn offsets(call: Call) -> Outcome {
-    let index = call.partition().await?.index;
-    let first = call.offsets(&[index], OffsetSpec::Earliest, false).await?;
-    let end = call.offsets(&[index], OffsetSpec::Latest, false).await?;
-    Ok(answer(&json!({ "beginning_offset": first.get(&index), "end_offset": end.get(&index) })))
+    let (first, end) = call.offset_range(call.partition().await?.index).await?;
+    Ok(answer(&json!({ "beginning_offset": first, "end_offset": end })))
 }
 
 fn described(partition: &PartitionDescription) -> Value {

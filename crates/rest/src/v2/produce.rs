@@ -3,26 +3,33 @@
 use super::MEDIA_TYPE;
 use crate::call::{Call, JSON, answer};
 use crate::encode::{Choice, Encoder};
-use crate::format::Format;
+use crate::encoders::Renewal;
+use crate::format::{BASE64, Format};
 use crate::lenient;
 use crate::limits::{Bounded, ENCODED_BYTES_MAX};
 use crate::refusal::{Outcome, Refusal, code};
 use crate::send::{Sender, delivered};
 use axum::http::StatusCode;
 use axum::response::IntoResponse;
+use base64::Engine;
 use headwater_producer::{Part, Record};
+use headwater_registry_client::formats::internal::show;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// These content types name no format, and mean `binary`.
+/// These content types name no format. They mean `binary` if the records are plainly in base64.
 const GENERIC: [&str; 4] =
     [MEDIA_TYPE, "application/vnd.kafka+json", JSON, "application/octet-stream"];
+/// A word can be the base64 of a shorter text by chance, as `Site` is that of `J+^`.
+const PLAIN_TEXT_BYTES_MIN: usize = 6;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Request<'a> {
+    /// Without it keys have the format of the content type. Only Headwater has it.
+    key_format: Option<Format>,
     key_schema: Option<String>,
     #[serde(default, deserialize_with = "lenient::optional")]
     key_schema_id: Option<i32>,
@@ -61,21 +68,27 @@ struct Place {
 }
 
 pub(crate) async fn produce(call: Call) -> Outcome {
-    let format = format(&call)?;
+    let (named, is_legacy) = (named_format(&call)?, call.shared.config.is_legacy);
     let request: Request<'_> = serde_json::from_slice(&call.body)?;
     let items = request.records.0;
     if items.is_empty() {
         return Err(Refusal::new(422, "The request has no records"));
     }
-    let fixed = call.param("partition").map(|_| call.number("partition")).transpose()?;
+    if named.is_none() && !is_legacy && !is_plainly_base64(&items) {
+        return Err(no_format());
+    }
+    let format = named.unwrap_or(Format::Binary);
+    let of_path = call.param("partition").map(|_| call.number("partition")).transpose()?;
+    let partition_of = |own: Option<i32>| if is_legacy { of_path.or(own) } else { own.or(of_path) };
     let mut sender = Sender::new(&call).await?;
-    for partition in items.iter().filter_map(|item| fixed.or(item.partition)) {
+    for partition in items.iter().filter_map(|item| partition_of(item.partition)) {
         sender.check(partition).await?;
     }
 
     let (has_keys, has_values) =
         (items.iter().any(|it| it.key.is_some()), items.iter().any(|it| it.value.is_some()));
-    let keys = choice(format, request.key_schema_id, request.key_schema);
+    let keys =
+        choice(request.key_format.unwrap_or(format), request.key_schema_id, request.key_schema);
     let values = choice(format, request.value_schema_id, request.value_schema);
     for (is_missing, code, part) in [
         (has_keys && keys.is_none(), code::NO_KEY_SCHEMA, Part::Key),
@@ -93,10 +106,18 @@ pub(crate) async fn produce(call: Call) -> Outcome {
     let (mut bytes, mut spans) = (Vec::new(), Vec::with_capacity(items.len()));
     for (index, item) in items.iter().enumerate() {
         tokio::task::coop::consume_budget().await;
-        let at = |part| move |error: Refusal| error.at(format_args!("records[{index}].{part}"));
-        let key = append(keys.as_deref(), item.key, &mut bytes).map_err(at(Part::Key))?;
-        let value = append(values.as_deref(), item.value, &mut bytes).map_err(at(Part::Value))?;
-        spans.push((fixed.or(item.partition), key, value));
+        let at = |part| {
+            move |mut error: Refusal| {
+                if !is_legacy && error.status() == StatusCode::UNPROCESSABLE_ENTITY {
+                    error.error_code = 400;
+                }
+                error.at(format_args!("records[{index}].{part}"))
+            }
+        };
+        let key = append(&call, keys.as_deref(), item.key, &mut bytes).map_err(at(Part::Key))?;
+        let value =
+            append(&call, values.as_deref(), item.value, &mut bytes).map_err(at(Part::Value))?;
+        spans.push((partition_of(item.partition), key, value));
     }
 
     let mut sent = Vec::with_capacity(spans.len());
@@ -132,13 +153,37 @@ pub(crate) async fn produce(call: Call) -> Outcome {
     Ok((status, answer(&Report { offsets, key_schema_id, value_schema_id })).into_response())
 }
 
-fn format(call: &Call) -> Outcome<Format> {
+/// `None` for a generic content type.
+fn named_format(call: &Call) -> Outcome<Option<Format>> {
     let given = call.media_types("content-type").next().unwrap_or(MEDIA_TYPE);
-    let is_generic = GENERIC.iter().any(|generic| generic.eq_ignore_ascii_case(given));
-    Format::of_media_type(given).or(is_generic.then_some(Format::Binary)).ok_or_else(|| {
-        let example = Format::Json.media_type();
-        Refusal::new(415, format_args!("The Content-Type must name a format, as {example} does"))
-    })
+    match GENERIC.iter().any(|generic| generic.eq_ignore_ascii_case(given)) {
+        true => Ok(None),
+        false => Format::of_media_type(given).map(Some).ok_or_else(no_format),
+    }
+}
+
+fn no_format() -> Refusal {
+    let [json, binary] = [Format::Json, Format::Binary].map(Format::media_type);
+    Refusal::new(
+        415,
+        format_args!("The Content-Type must name a format, such as {json} or {binary}"),
+    )
+}
+
+/// Whether all keys and values are base64, and not by chance as the word `test` is.
+///
+/// One of them must show that: it has padding, or its bytes begin with zeros or are a text.
+fn is_plainly_base64(items: &[Item<'_>]) -> bool {
+    let (mut is_empty, mut is_plain) = (true, false);
+    for data in items.iter().flat_map(|item| [item.key, item.value]).flatten() {
+        let Ok(text) = serde_json::from_str::<String>(data.get()) else { return false };
+        let Ok(bytes) = BASE64.decode(&text) else { return false };
+        is_empty &= text.is_empty();
+        is_plain |= text.ends_with('=')
+            || bytes.starts_with(&[0, 0])
+            || (bytes.len() >= PLAIN_TEXT_BYTES_MIN && show::readable(&bytes, |_| false).is_some());
+    }
+    is_empty || is_plain
 }
 
 /// `None` if the format needs a schema and the request names none. An id wins over a text.
@@ -153,18 +198,24 @@ fn choice(format: Format, id: Option<i32>, text: Option<String>) -> Option<Choic
 
 async fn encoder(call: &Call, part: Part, choice: Option<Choice>) -> Outcome<Option<Arc<Encoder>>> {
     let Some(choice) = choice else { return Ok(None) };
-    let encoder = call.caller.encoder(call.name("topic"), part, &choice).await;
-    encoder.map(Some).map_err(|error| error.at(format_args!("{part}_schema")))
+    let encoder = call.caller.encoder(call.name("topic"), part, &choice, Renewal::WhenDue).await;
+    encoder.map(Some).map_err(|mut error| {
+        if call.shared.config.is_legacy && error.error_code == code::SERIALIZATION {
+            error.error_code = code::INVALID_SCHEMA;
+        }
+        error.at(format_args!("{part}_schema"))
+    })
 }
 
 fn append(
+    call: &Call,
     encoder: Option<&Encoder>,
     data: Option<&RawValue>,
     bytes: &mut Vec<u8>,
 ) -> Outcome<Option<Range<usize>>> {
     let Some((encoder, data)) = encoder.zip(data) else { return Ok(None) };
     let start = bytes.len();
-    encoder.append(data, bytes)?;
+    encoder.append(&call.shared, data, bytes)?;
     if bytes.len() > ENCODED_BYTES_MAX {
         let message = format!("the records of one request may have {ENCODED_BYTES_MAX} bytes");
         return Err(Refusal::new(413, message));

@@ -17,15 +17,20 @@ use tokio::time::{Instant, timeout};
 
 pub(super) enum Source {
     Nothing,
+    /// A subscription to an empty list. It gives no records, and any other source may follow it.
+    NoTopics,
     Topics(Vec<String>),
     Pattern(Pattern),
     Partitions,
 }
 
 impl Source {
-    /// Whether a pattern matches no readable topic. The consumer is then outside its group, and must not poll.
+    /// Whether a subscription has no readable topic. The consumer is then outside its group, and must not poll.
     pub fn is_idle(&self) -> bool {
-        matches!(self, Self::Pattern(it) if it.subscribed.as_ref().is_some_and(Vec::is_empty))
+        match self {
+            Self::Pattern(it) => it.subscribed.as_ref().is_some_and(Vec::is_empty),
+            other => matches!(other, Self::NoTopics),
+        }
     }
 }
 
@@ -86,7 +91,7 @@ impl Instance {
             Source::Partitions => {
                 call.caller.need_to_read(self.consumer.assignment().into_keys().map(|it| it.topic))
             }
-            Source::Nothing | Source::Pattern(_) => Ok(()),
+            Source::Nothing | Source::NoTopics | Source::Pattern(_) => Ok(()),
         }
     }
 

@@ -30,6 +30,10 @@ struct Batch {
 }
 
 impl Words {
+    fn names(&mut self) -> [&mut Option<String>; 3] {
+        [&mut self.resource_name, &mut self.principal, &mut self.host]
+    }
+
     fn filter(self) -> Outcome<AclFilter> {
         fn read<T>(word: Option<String>, parse: fn(&str) -> Option<T>) -> Outcome<Option<T>> {
             let Some(word) = word.filter(|it| !it.eq_ignore_ascii_case("ANY")) else {
@@ -70,7 +74,12 @@ impl Words {
 }
 
 pub(crate) async fn search(call: Call) -> Outcome {
-    let acls = call.shared.admin.describe_acls(call.query::<Words>()?.filter()?).await?;
+    let mut words: Words = call.query()?;
+    // An empty name matches all names, as with Confluent's proxy.
+    for name in words.names() {
+        name.take_if(|it| it.is_empty());
+    }
+    let acls = call.shared.admin.describe_acls(words.filter()?).await?;
     let cluster = Resource::cluster(&call);
     Ok(collection(&call, "KafkaAcl", acls.iter().map(|acl| describe(&call, &cluster, acl))))
 }
@@ -97,7 +106,12 @@ async fn store(call: &Call, acls: Vec<Acl>) -> Outcome<()> {
 }
 
 pub(crate) async fn delete(call: Call) -> Outcome {
-    let words: Words = call.query()?;
+    let mut words: Words = call.query()?;
+    // Confluent's proxy would delete the ACLs of all names. An unset variable in a script must not do that.
+    if words.names().iter().any(|name| name.as_deref() == Some("")) {
+        let message = "A resource_name, principal or host is empty. To match all, leave it out";
+        return Err(Refusal::new(400, message));
+    }
     let needed = [&words.resource_type, &words.pattern_type, &words.operation, &words.permission];
     if needed.iter().any(|word| word.is_none()) {
         let message = "Give resource_type, pattern_type, operation and permission. Each may be ANY";

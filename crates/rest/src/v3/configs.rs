@@ -5,6 +5,7 @@ use super::{ALL, brokers};
 use crate::call::{Call, answer, no_content};
 use crate::lenient;
 use crate::lookup::only;
+use crate::members::Members;
 use crate::refusal::{Outcome, Refusal, code};
 use headwater_client::admin::{
     AlterConfigs, ConfigChange, ConfigEntry, ConfigOperation, ConfigResource, ConfigResourceKind,
@@ -13,6 +14,8 @@ use headwater_client::admin::{
 use headwater_http::internal::{self, Operation};
 use serde::Deserialize;
 use serde_json::{Value, json};
+
+const BATCH: Members = Members { known: &["data", "validate_only"], prefixes: &["valid", "dry"] };
 
 #[derive(Deserialize)]
 struct Batch {
@@ -101,6 +104,7 @@ async fn change_one(call: &Call, operation: ConfigOperation) -> Outcome {
 
 pub(crate) async fn alter(call: Call) -> Outcome {
     let Batch { data, validate_only } = call.json()?;
+    BATCH.check(&call, &call.body)?;
     let mut changes = Vec::new();
     for Change { name, value, operation } in data {
         let name = name.ok_or_else(|| Refusal::new(422, "An entry lacks its name"))?;

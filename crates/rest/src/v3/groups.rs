@@ -1,5 +1,6 @@
 //! Consumer groups, with their members, assignments and lags.
 
+use super::mixed::mixed_groups;
 use super::resource::{Resource, collection};
 use crate::call::{Call, answer};
 use crate::lookup::only;
@@ -9,6 +10,7 @@ use headwater_http::internal::{self, Operation};
 use headwater_operations::Error;
 use headwater_operations::groups::lag::{self, Partition};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 fn missing(thing: &str) -> Refusal {
     Refusal::new(404, format_args!("There is no such {thing}"))
@@ -48,17 +50,20 @@ pub(crate) async fn list(call: Call) -> Outcome {
     for group in admin.describe_groups(ids).await.into_values() {
         match group.map_err(Refusal::from) {
             Err(deleted) if deleted.error_code == 404 => {}
-            group => groups.push(describe(&call, &group?)),
+            group => groups.push(group?),
         }
     }
-    Ok(collection(&call, "KafkaConsumerGroup", groups.into_iter()))
+    let mixed = mixed_groups(admin, &groups).await?;
+    Ok(collection(&call, "KafkaConsumerGroup", groups.iter().map(|it| describe(&call, it, &mixed))))
 }
 
 pub(crate) async fn one(call: Call) -> Outcome {
-    Ok(answer(&describe(&call, &find(&call).await?.0)))
+    let (group, _) = find(&call).await?;
+    let mixed = mixed_groups(&call.shared.admin, std::slice::from_ref(&group)).await?;
+    Ok(answer(&describe(&call, &group, &mixed)))
 }
 
-fn describe(call: &Call, group: &GroupDescription) -> Value {
+fn describe(call: &Call, group: &GroupDescription, mixed: &BTreeSet<String>) -> Value {
     let cluster = Resource::cluster(call);
     let own = group_at(&cluster, &group.group);
     let coordinator = call.shared.admin.client().cluster().coordinator(&group.group);
@@ -74,6 +79,7 @@ fn describe(call: &Call, group: &GroupDescription) -> Value {
         "partition_assignor": group.assignor,
         "state": state,
         "type": kind.to_uppercase(),
+        "is_mixed_consumer_group": mixed.contains(&group.group),
         "coordinator": coordinator.map(|id| cluster.broker(id.0).link()),
         "consumers": own.link_to("/consumers"),
         "lag_summary": own.link_to("/lag-summary"),

@@ -5,9 +5,11 @@ pub(crate) mod brokers;
 pub(crate) mod configs;
 mod cursor;
 pub(crate) mod groups;
+mod mixed;
 pub(crate) mod produce;
 mod resource;
 pub(crate) mod stream;
+mod time;
 pub(crate) mod topics;
 
 const ALL: &str = "-";

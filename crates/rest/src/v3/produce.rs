@@ -3,19 +3,22 @@
 //! Each request gets a report of its own, in the same order. A bad one does not stop the others. A body without a
 //! length comes in pieces, and the reports of each piece go out at once.
 
+use super::time;
 use crate::call::{Call, JSON, typed, write};
 use crate::encode::{Choice, Encoder, Strategy, decode_base64};
+use crate::encoders::Renewal;
 use crate::format::Format;
 use crate::lenient;
 use crate::limits::{Bounded, ITEMS_MAX};
-use crate::refusal::{Outcome, Refusal, code};
+use crate::members::NAME_AND_VALUE;
+use crate::refusal::{Outcome, Refusal};
 use crate::send::{Sender, delivered};
 use axum::body::Body;
+use axum::http::StatusCode;
 use futures_util::{StreamExt, stream};
 use headwater_http::Pieces;
 use headwater_http::internal::Operation;
 use headwater_producer::{Delivery, Header, Part, Record};
-use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use std::convert::Infallible;
@@ -30,12 +33,12 @@ const LINE_END: &[u8] = b"\r\n";
 struct Request<'a> {
     #[serde(default, deserialize_with = "lenient::optional")]
     partition_id: Option<i32>,
-    headers: Option<Bounded<NamedBytes>>,
+    #[serde(borrow)]
+    headers: Option<Bounded<&'a RawValue>>,
     #[serde(borrow)]
     key: Option<Data<'a>>,
     #[serde(borrow)]
     value: Option<Data<'a>>,
-    /// Milliseconds since 1970, or RFC 3339.
     #[serde(borrow)]
     timestamp: Option<&'a RawValue>,
 }
@@ -91,6 +94,8 @@ struct Half {
     part: Part,
     /// The records of a body mostly make the same choice, and a failed one must not cost a call for each of them.
     last: Option<(Choice, Outcome<Arc<Encoder>>)>,
+    /// Whether the encoder of `last` is a cached latest schema, which may lack a version of the last second.
+    may_be_old: bool,
     bytes: Vec<u8>,
 }
 
@@ -155,8 +160,12 @@ async fn reports(call: &Call, body: &[u8]) -> Outcome<(Vec<u8>, bool)> {
     }
 
     let mut sender = Sender::new(call).await?;
-    let mut halves =
-        [Part::Key, Part::Value].map(|part| Half { part, last: None, bytes: Vec::new() });
+    let mut halves = [Part::Key, Part::Value].map(|part| Half {
+        part,
+        last: None,
+        may_be_old: false,
+        bytes: Vec::new(),
+    });
     let mut sent = Vec::with_capacity(requests.len());
     for request in requests {
         sent.push(send(call, &mut sender, &mut halves, request).await);
@@ -168,7 +177,7 @@ async fn reports(call: &Call, body: &[u8]) -> Outcome<(Vec<u8>, bool)> {
     for one in sent {
         if let Err(mut refusal) = report(call, one, &mut text).await {
             // Version 3 has one code for all faults of a request.
-            if matches!(refusal.error_code, 422 | code::CONVERSION | code::INVALID_SCHEMA) {
+            if refusal.status() == StatusCode::UNPROCESSABLE_ENTITY {
                 refusal.error_code = 400;
             }
             write(&refusal, &mut text);
@@ -192,9 +201,13 @@ async fn send(
         Some(partition) => sender.check(partition).await?,
         None => {}
     }
-    let timestamp_ms = request.timestamp.map(milliseconds).transpose()?;
+    let timestamp_ms = request.timestamp.map(|it| milliseconds(call, it)).transpose()?;
     let mut decoded = Vec::new();
-    for NamedBytes { name, value } in request.headers.into_iter().flat_map(|all| all.0) {
+    for header in request.headers.into_iter().flat_map(|all| all.0) {
+        let NamedBytes { name, value } = serde_json::from_str(header.get())?;
+        if value.is_none() {
+            NAME_AND_VALUE.check(call, header.get().as_bytes())?;
+        }
         let mut bytes = Vec::new();
         let text = value.as_deref().unwrap_or_default();
         decode_base64(text, &mut bytes).map_err(|it| it.at(format_args!("the header {name}")))?;
@@ -211,12 +224,11 @@ async fn send(
     Ok((sender.send(record).await?, [key_used, value_used]))
 }
 
-fn milliseconds(time: &RawValue) -> Outcome<i64> {
-    let text = time.get().trim_matches('"');
-    let parsed =
-        text.parse().ok().or_else(|| Some(text.parse::<Timestamp>().ok()?.as_millisecond()));
-    let message = "timestamp must be a time since 1970, such as 2024-05-01T12:00:00Z";
-    parsed.filter(|ms| *ms >= 0).ok_or_else(|| Refusal::new(400, message))
+fn milliseconds(call: &Call, timestamp: &RawValue) -> Outcome<i64> {
+    let message =
+        "timestamp must be the seconds since 1970, or a time such as 2024-05-01T12:00:00Z";
+    let parsed = time::parse(timestamp.get().trim_matches('"'), call.shared.config.is_legacy);
+    parsed.ok_or_else(|| Refusal::new(400, message))
 }
 
 impl Half {
@@ -236,16 +248,26 @@ impl Half {
             version: given.schema_version,
             text: given.schema,
         };
-        let (_, encoder) = match &mut self.last {
+        let (topic, part, shared) = (call.name("topic"), self.part, &*call.shared);
+        let (choice, current) = match &mut self.last {
             Some(last) if last.0 == choice => last,
             last => {
-                let encoder = call.caller.encoder(call.name("topic"), self.part, &choice).await;
+                self.may_be_old = choice.is_latest();
+                let encoder = call.caller.encoder(topic, part, &choice, Renewal::WhenDue).await;
                 last.insert((choice, encoder))
             }
         };
-        let encoder = encoder.clone().map_err(|error| error.at(self.part))?;
         self.bytes.clear();
-        encoder.append(data, &mut self.bytes).map_err(|error| error.at(self.part))?;
+        if let Some(encoder) = current.as_ref().ok().filter(|_| self.may_be_old) {
+            if encoder.append_exactly(&shared.config, data, &mut self.bytes).is_ok() {
+                return Ok((Some((Arc::clone(encoder), self.bytes.len())), Some(&self.bytes)));
+            }
+            // A client may register a version and use its new field at once.
+            *current = call.caller.encoder(topic, part, choice, Renewal::Now).await;
+            self.may_be_old = false;
+        }
+        let encoder = current.clone().map_err(|error| error.at(part))?;
+        encoder.append(shared, data, &mut self.bytes).map_err(|error| error.at(part))?;
         Ok((Some((encoder, self.bytes.len())), Some(&self.bytes)))
     }
 }
@@ -266,15 +288,10 @@ async fn report(
         topic_name: call.name("topic"),
         partition_id: place.partition,
         offset: place.offset.map_or(-1, |offset| offset.0),
-        timestamp: time(place.timestamp_ms),
+        timestamp: time::text(place.timestamp_ms),
         key,
         value,
     };
     write(&report, text);
     Ok(())
-}
-
-/// `None` if the record has no time, or one beyond the year 9999.
-pub(super) fn time(ms: i64) -> Option<String> {
-    Timestamp::from_millisecond(ms).ok().filter(|_| ms >= 0).map(|time| time.to_string())
 }

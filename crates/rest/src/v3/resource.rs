@@ -40,6 +40,11 @@ impl Resource {
         Self { url, name, ids: self.ids.clone() }
     }
 
+    /// The offsets of this partition.
+    pub fn offsets(&self, offset_type: &str) -> Self {
+        Self { name: format!("{}/offset_type={offset_type}", self.name), ..self.single("offset") }
+    }
+
     pub fn broker(&self, id: i32) -> Self {
         self.child("brokers", "broker", "broker_id", id)
     }

@@ -4,7 +4,7 @@
 //! and so do those whose schema the caller may not use.
 
 use super::cursor::Cursor;
-use super::produce::time;
+use super::time;
 use crate::call::{Call, typed, write};
 use crate::caller::Caller;
 use crate::decode::{Undecoded, append_base64, bytes_of};
@@ -215,7 +215,7 @@ impl Stream {
         text.extend_from_slice(br#"{"topic_name":"#);
         write(record.topic(), text);
         let _ = write!(text, r#","partition_id":{partition},"offset":{offset},"timestamp":"#);
-        write(&time(record.timestamp()), text);
+        write(&time::text(record.timestamp()), text);
         text.extend_from_slice(br#","headers":["#);
         for header in record.headers() {
             text.extend_from_slice(br#"{"name":"#);

@@ -5,6 +5,7 @@ use super::resource::{Resource, collection};
 use crate::call::{Call, answer, no_content};
 use crate::lenient;
 use crate::lookup::only;
+use crate::members::{Members, NAME_AND_VALUE};
 use crate::refusal::{Outcome, Refusal};
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
@@ -15,8 +16,22 @@ use headwater_client::admin::{
 };
 use headwater_http::internal::{self, Operation};
 use serde::Deserialize;
+use serde_json::value::RawValue;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
+
+const CREATION: Members = Members {
+    known: &[
+        "topic_name",
+        "partitions_count",
+        "replication_factor",
+        "replicas_assignments",
+        "configs",
+        "validate_only",
+    ],
+    prefixes: &["parti", "replic", "config", "retention", "cleanup", "valid", "dry"],
+};
+const GROWTH: Members = Members { known: &["partitions_count"], prefixes: &["valid", "dry"] };
 
 #[derive(Deserialize)]
 struct Creation {
@@ -26,7 +41,7 @@ struct Creation {
     #[serde(default, deserialize_with = "lenient::optional")]
     replication_factor: Option<i16>,
     replicas_assignments: Option<Assignments>,
-    configs: Option<Vec<Setting>>,
+    configs: Option<Vec<Box<RawValue>>>,
     validate_only: Option<bool>,
 }
 
@@ -75,6 +90,11 @@ struct Growth {
 struct Wishes {
     #[serde(alias = "includeAuthorizedOperations")]
     include_authorized_operations: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct OffsetWishes {
+    offset_type: Option<String>,
 }
 
 /// The operations that an answer must check for `authorized_operations`. Without ACLs there are none.
@@ -136,6 +156,14 @@ pub(crate) async fn one(call: Call) -> Outcome {
 
 pub(crate) async fn create(call: Call) -> Outcome {
     let wanted: Creation = call.json()?;
+    CREATION.check(&call, &call.body)?;
+    let mut configs = Vec::new();
+    for entry in wanted.configs.into_iter().flatten() {
+        match serde_json::from_str::<Setting>(entry.get())? {
+            Setting { name, value: Some(value) } => configs.push((name, value)),
+            Setting { value: None, .. } => NAME_AND_VALUE.check(&call, entry.get().as_bytes())?,
+        }
+    }
     let (name, validate_only) = (&wanted.topic_name, wanted.validate_only.unwrap_or_default());
     call.caller.need_topic(Operation::Create, name)?;
     let assignment = wanted.replicas_assignments.map(Assignments::into_list).transpose()?;
@@ -147,12 +175,7 @@ pub(crate) async fn create(call: Call) -> Outcome {
             .flatten()
             .map(|it| (it.partition_id, it.broker_ids.into_iter().map(BrokerId).collect()))
             .collect(),
-        configs: wanted
-            .configs
-            .into_iter()
-            .flatten()
-            .filter_map(|it| Some((it.name, it.value?)))
-            .collect(),
+        configs: configs.into_iter().collect(),
     };
     let topics = [(name.clone(), new)].into();
     let creation = CreateTopics { topics, validate_only, ..Default::default() };
@@ -177,6 +200,7 @@ pub(crate) async fn create(call: Call) -> Outcome {
 
 pub(crate) async fn grow(call: Call) -> Outcome {
     let (Growth { partitions_count: total }, topic) = (call.json()?, call.topic().await?);
+    GROWTH.check(&call, &call.body)?;
     let topics = [(topic.name.clone(), MorePartitions { total, assignment: None })].into();
     only(
         call.shared
@@ -211,6 +235,18 @@ pub(crate) async fn partitions(call: Call) -> Outcome {
 pub(crate) async fn partition(call: Call) -> Outcome {
     let topic = Resource::cluster(&call).topic(call.name("topic"));
     Ok(answer(&describe_partition(&topic, &call.partition().await?)))
+}
+
+pub(crate) async fn offsets(call: Call) -> Outcome {
+    const BOTH: &str = "earliest_and_latest";
+    if call.query::<OffsetWishes>()?.offset_type.is_some_and(|it| it != BOTH) {
+        return Err(Refusal::new(400, format_args!("The only offset_type is {BOTH}")));
+    }
+    let index = call.partition().await?.index;
+    let (first, end) = call.offset_range(index).await?;
+    let own = Resource::cluster(&call).topic(call.name("topic")).partition(index).offsets(BOTH);
+    let fields = json!({ "earliest_offset": first, "latest_offset": end });
+    Ok(answer(&own.describe("KafkaPartitionWithOffsets", fields)))
 }
 
 fn describe_partition(topic: &Resource, partition: &PartitionDescription) -> Value {

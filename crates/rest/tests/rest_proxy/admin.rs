@@ -36,8 +36,13 @@ async fn version_2_describes_topics() {
     assert_eq!(site.get("/topics/t/partitions/1").await, partition);
     let offsets = json!({"beginning_offset": 0, "end_offset": 3});
     assert_eq!(site.get("/topics/t/partitions/1/offsets").await, offsets);
+    let range = site.get("~/topics/t/partitions/1/offset").await;
+    let facts = ["kind", "partition_id", "earliest_offset", "latest_offset"].map(|it| &range[it]);
+    assert_eq!(json!(facts), json!(["KafkaPartitionWithOffsets", 1, 0, 3]));
+    let other_type = "~/topics/t/partitions/1/offset?offset_type=newest";
+    assert_eq!(site.refused("GET", other_type, Value::Null).await, 400);
     for (path, expected) in
-        [("/topics/absent", 40401), ("/topics/t/partitions/2", 40402), ("/nothing", 404)]
+        [("/topics/absent", 40403), ("/topics/t/partitions/2", 40402), ("/nothing", 404)]
     {
         assert_eq!(site.refused("GET", path, Value::Null).await, expected);
     }
@@ -56,6 +61,7 @@ async fn every_link_of_version_3_leads_to_its_resource() {
     site.ok("PUT", "~/broker-configs/log.retention.ms", json!({"value": "77000000"})).await;
     site.expect("~/broker-configs/log.retention.ms", "/config_type", "BROKER".into()).await;
     site.expect("~/consumer-groups/g", "/state", "STABLE".into()).await;
+    assert_eq!(site.get("~/consumer-groups/g").await["is_mixed_consumer_group"], false);
 
     let summary = site.get("~/consumer-groups/g/lag-summary").await;
     let facts = ["total_lag", "max_lag", "max_lag_partition_id", "max_lag_client_id"]

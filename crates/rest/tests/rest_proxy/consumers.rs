@@ -79,6 +79,22 @@ async fn a_commit_covers_only_the_delivered_records() {
 }
 
 #[tokio::test]
+async fn empty_lists_have_their_meanings_in_java() {
+    let site = Site::start(&[]).await;
+    site.fill(0, [7]).await;
+    let one = site.instance(json!({"format": "json"})).await;
+    site.ok("POST", &format!("{one}/subscription"), json!({"topics": []})).await;
+    assert_eq!(site.get(&format!("{one}/records?timeout=1")).await, json!([]));
+    site.ok("POST", &format!("{one}/assignments"), first_partition()).await;
+    for _ in 0..2 {
+        assert_eq!(column(&site.fetch(&one, "", 1).await, "/value"), json!([7]));
+        site.ok("POST", &format!("{one}/positions/beginning"), json!({"partitions": []})).await;
+    }
+    site.ok("POST", &format!("{one}/positions/end"), json!({"partitions": []})).await;
+    assert_eq!(site.get(&format!("{one}/records?timeout=200")).await, json!([]));
+}
+
+#[tokio::test]
 async fn a_record_that_cannot_be_decoded_stops_the_instance_until_it_seeks() {
     let site = Site::start(&[]).await;
     // 1, a byte that is no JSON, and 3.
@@ -89,7 +105,7 @@ async fn a_record_that_cannot_be_decoded_stops_the_instance_until_it_seeks() {
     for _ in 0..2 {
         let answer = site.json("GET", &format!("{one}/records?timeout=60000"), Value::Null).await;
         assert!(answer.1["message"].as_str().unwrap().starts_with("t-0 at offset 1"), "{answer:?}");
-        assert_eq!(code(answer), 50002);
+        assert_eq!(code(answer), 40801);
     }
     site.ok("POST", &format!("{one}/offsets"), Value::Null).await;
     assert_eq!(site.committed().await, 1);

@@ -3,10 +3,12 @@
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, clippy::panic, reason = "helpers of tests")]
 
 mod admin;
+mod confluent;
 mod consumers;
 mod permissions;
 mod produce;
 mod registry;
+mod schemas;
 mod secured;
 mod settings;
 mod streams;

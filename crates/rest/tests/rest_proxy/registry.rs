@@ -45,7 +45,7 @@ async fn a_schema_needs_the_permission_on_its_subject() {
 
     let mut site = Secured::start(&[("schema.registry.url", &server.url())]).await;
     let text = record("Own", "int").schema;
-    let by_id = json!({"schema_id": secret});
+    let by_id = json!({"schema_id": secret, "subject": "secret-value"});
     let by_version = json!({"subject": "secret-value", "schema_version": 1});
     let by_name = json!({"type": "AVRO", "schema": text, "subject_name_strategy": "RECORD_NAME"});
     // Another caller fills the caches.

@@ -13,6 +13,7 @@ fn a_setting_that_cannot_work_refuses_the_start() {
         ("kafka.rest.resource.extension.class", "a.B", "cannot be honoured"),
         ("listeners", "http://0.0.0.0:8082", "asks for no login"),
         ("security.protocol", "SSL", "client.security.protocol"),
+        ("api.compatibility", "0.1.0", "api.compatibility"),
         ("producer.acks", "2", "acks"),
         ("consumer.instance.timeout.ms", "long", "consumer.instance.timeout.ms"),
         ("schema.registry.url", "ftp://registry", "schema.registry"),
@@ -83,6 +84,10 @@ async fn without_authorization_the_proxys_own_acls_count_and_instances_stay_priv
     assert_eq!(site.json("POST", "~/acls", acl("READ")).await.0, 201);
     site.ok("POST", "~/acls:batch", json!({"data": [acl("ALTER")]})).await;
     site.expect("~/acls?operation=ALTER", "/data/0/principal", "User:proxy".into()).await;
+    let of_all = site.get("~/acls?principal=&host=&resource_name=").await;
+    assert_eq!(of_all["data"].as_array().unwrap().len(), 2);
+    let all = "~/acls?resource_type=ANY&pattern_type=ANY&operation=ANY&permission=ANY&principal=";
+    assert_eq!(site.refused("DELETE", all, Value::Null).await, 400);
     let found = site.get("~/acls?resource_name=t&pattern_type=MATCH&operation=READ").await;
     let link =
         found["data"][0]["metadata"]["self"].as_str().unwrap().replace(&site.proxy.url(), "");

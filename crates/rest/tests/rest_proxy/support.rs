@@ -22,6 +22,13 @@ pub fn media_type(format: &str) -> String {
     format!("application/vnd.kafka.{format}.v2+json")
 }
 
+/// The text of an Avro record with these fields and types.
+pub fn avro_record(name: &str, fields: &[(&str, Value)]) -> String {
+    let fields: Value =
+        fields.iter().map(|(name, kind)| json!({"name": name, "type": kind})).collect();
+    json!({"type": "record", "name": name, "fields": fields}).to_string()
+}
+
 /// Repeats a check until it gives something.
 pub async fn eventually<T>(check: impl AsyncFn() -> Option<T>) -> T {
     let (began, mut ticks) = (Instant::now(), tokio::time::interval(Duration::from_millis(20)));
@@ -53,6 +60,15 @@ impl Site {
         let site = Self { registry: Some(registry), ..Self::with(all, Vec::new()).await };
         site.create("t", 2).await;
         site
+    }
+
+    /// Another proxy for the same cluster and registry.
+    pub async fn sibling(&self, settings: &[(&str, &str)]) -> Self {
+        let registry = self.registry.as_ref().unwrap();
+        let (brokers, url) = (registry.bootstrap(), registry.url());
+        let mut all = properties(&[("bootstrap.servers", &brokers), ("schema.registry.url", &url)]);
+        all.extend(properties(settings));
+        Self::with(all, Vec::new()).await
     }
 
     pub async fn with(
