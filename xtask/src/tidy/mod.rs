@@ -5,6 +5,7 @@
 //! and a bad sample.
 
 mod layering;
+mod links;
 mod manifest;
 pub mod packages;
 mod source;
@@ -57,6 +58,11 @@ pub fn run() -> Result<()> {
         findings.extend(source::check(&SourceFile::new(&path.to_string_lossy(), &text)));
         files += 1;
     }
+    let with_text = |path: PathBuf| {
+        let text = std::fs::read_to_string(root.join(&path)).unwrap_or_default();
+        (path.to_string_lossy().into_owned(), text)
+    };
+    findings.extend(links::check(&listed(&root, "*")?.into_iter().map(with_text).collect()));
     let policy = supply::Policy::parse(&std::fs::read_to_string(root.join("deny.toml"))?)?;
     let built = packages::all(&commands::metadata(true)?)?;
     findings.extend(built.iter().flat_map(|package| policy.check(package)));
