@@ -17,7 +17,7 @@ Examples:
   headwater-broker --config server.properties --check
 
 Exit codes: 0 stopped cleanly; 1 stopped, but not cleanly; 2 wrong command line or configuration;
-3 could not start; 4 could not go on and stopped by itself; 130 stopped at once on a second signal.";
+3 could not start; 4 could not continue and stopped by itself; 130 stopped at once on a second signal.";
 
 /// A Kafka-compatible broker.
 #[derive(Debug, Parser)]
@@ -26,11 +26,11 @@ pub struct Arguments {
     #[command(flatten)]
     pub broker: BrokerArguments,
 
-    /// Check the configuration and the log folders, name all that is wrong, and exit
+    /// Check the configuration and the log directories, name all that is wrong, and exit
     #[arg(long)]
     pub check: bool,
 
-    /// The level of the log on standard error: off, error, warn, info, debug, trace; for single parts as in
+    /// The log level: off, error, warn, info, debug, trace; for single parts as in
     /// info,headwater_node=debug
     #[arg(long, value_name = "LEVEL", default_value = logging::DEFAULT, env = "HEADWATER_LOG_LEVEL")]
     pub log_level: String,

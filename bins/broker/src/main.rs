@@ -26,7 +26,7 @@ enum Outcome {
     UncleanStop = 1,
     /// The command line or the configuration is wrong.
     BadConfiguration = 2,
-    /// The broker could not be started: a port, a folder, the system.
+    /// The broker could not be started: a port, a directory, the system.
     CannotStart = 3,
     /// It could not go on and has stopped by itself; the next start recovers.
     Died = 4,

@@ -194,10 +194,10 @@ fn check_refuses_the_log_folders_that_a_start_refuses() {
     make("empty", ".gitkeep", "");
     for (settings, expected) in [
         ("log.dirs=a,b node.id=2", "it belongs to node 1, not 2"),
-        ("log.dirs=a,other", "the log folders belong to different clusters"),
+        ("log.dirs=a,other", "the log directories belong to different clusters"),
         ("log.dirs=newer", "version 7 is newer than this program"),
-        ("log.dirs=foreign", "a new log folder must be empty"),
-        ("log.dirs=kafka", "Apache Kafka wrote this folder"),
+        ("log.dirs=foreign", "a new log directory must be empty"),
+        ("log.dirs=kafka", "Apache Kafka wrote this directory"),
         ("log.dirs=a,empty", "is missing from log.dirs"),
         ("log.dirs=missing log.dirs.create.enable=false", "log.dirs.create.enable is false"),
     ] {
@@ -215,7 +215,7 @@ fn check_refuses_the_log_folders_that_a_start_refuses() {
     assert_eq!(left, [at("empty/.gitkeep")], "a mount point stays empty");
     let grown =
         start(program(folder.path()).args(FREE_PORTS).args(["--set", "log.dirs=a,b,empty"]));
-    assert_eq!(grown.stop(Signal::TERM), Some(0), "a folder can be added");
+    assert_eq!(grown.stop(Signal::TERM), Some(0), "a directory can be added");
 }
 
 #[test]
@@ -436,7 +436,8 @@ fn folders_that_cannot_be_used_are_explained() {
     std::fs::create_dir(&newer).unwrap();
     std::fs::write(newer.join("meta.properties"), "version=7\ncluster.id=x\nnode.id=1\n").unwrap();
     std::fs::write(folder.path().join("file"), "").unwrap();
-    for (log_dirs, expected) in [("newer", "a newer one)"), ("file", "log.dirs names folders")] {
+    for (log_dirs, expected) in [("newer", "a newer one)"), ("file", "log.dirs names directories")]
+    {
         let log_dirs = format!("log.dirs={log_dirs}");
         let output = run(folder.path(), &[FREE_PORTS, &["--set", &log_dirs]].concat());
         assert_eq!(code(&output), 3, "{log_dirs}");

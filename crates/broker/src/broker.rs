@@ -24,7 +24,7 @@ pub enum StopError {
     #[error("a thread of the broker has panicked")]
     Panicked,
     /// It could not go on and has stopped by itself.
-    #[error("the broker could not go on: {cause}")]
+    #[error("the broker could not continue: {cause}")]
     Died {
         /// Why.
         cause: String,

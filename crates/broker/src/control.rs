@@ -70,7 +70,7 @@ pub(crate) fn run(
             // Either word or silence from the handle means the same: it is time to stop.
             _ = stopped => running.stop().await,
             cause = running.cannot_go_on() => {
-                tracing::error!(cause, "the broker cannot go on and stops");
+                tracing::error!(cause, "the broker cannot continue and stops");
                 // What is wrong with the stop follows from it.
                 let _ = running.stop().await;
                 Err(StopError::Died { cause })
@@ -308,7 +308,7 @@ async fn tick(shared: Arc<Shared>) {
                 tracing::error!(
                     folder = %folder.path().display(),
                     %error,
-                    "a log folder is out of service until the broker is started again"
+                    "a log directory is out of service until the broker is started again"
                 );
             }
         }
@@ -360,7 +360,7 @@ fn keep_house(shared: &Arc<Shared>, done: oneshot::Sender<()>) {
             tracing::warn!(%error, "retention could not be applied");
         }
         for error in failures.folders {
-            tracing::warn!(%error, "housekeeping of a log folder failed");
+            tracing::warn!(%error, "housekeeping of a log directory failed");
         }
     });
     let delivers = Arc::clone(shared);

@@ -169,7 +169,7 @@ impl Target {
             }
             Some(peer) if peer.broker != self.broker => format!("broker {}", peer.broker),
             Some(peer) if !has_known_folder(&peer) => {
-                "a broker with the same ids and other log folders".to_owned()
+                "a broker with the same ids and other log directories".to_owned()
             }
             None if self.denies_its_id(&connection).await? => "another broker".to_owned(),
             Some(_) | None => return Ok(connection),
@@ -230,7 +230,7 @@ pub(crate) mod tests {
         let target = Target { folders, ..target(brokers[3].bootstrap()) };
         let config = ConnectionConfig::default();
         for (at, found) in
-            addresses.iter().zip(["cluster \"theirs\"", "broker 3", "other log folders"])
+            addresses.iter().zip(["cluster \"theirs\"", "broker 3", "other log directories"])
         {
             let error = target.dial_any(&[*at], &config).await.unwrap_err().to_string();
             assert!(error.ends_with(&format!("{found} answers at {at}")), "{error}");

@@ -163,7 +163,7 @@ fn tell(facts: Vec<Fact>) {
                 partition = replica.partition.0,
                 from = %from.display(),
                 to = %replica.folder.display(),
-                "a replica has changed its log folder"
+                "a replica has changed its log directory"
             ),
             Fact::MoveFailed { replica, to, problem } => tracing::warn!(
                 topic = &*replica.topic,
@@ -171,7 +171,7 @@ fn tell(facts: Vec<Fact>) {
                 from = %replica.folder.display(),
                 to = %to.display(),
                 problem,
-                "a replica was to change its log folder and stays where it is"
+                "a replica was to change its log directory and stays where it is"
             ),
             Fact::LogCompacted { replica, stats, took_ms } => tracing::info!(
                 topic = &*replica.topic,
@@ -194,11 +194,11 @@ fn tell(facts: Vec<Fact>) {
             Fact::FolderFull { folder, problem } => tracing::warn!(
                 folder = %folder.display(),
                 problem,
-                "a log folder is full: producers are told to try again"
+                "a log directory is full: producers are told to try again"
             ),
             Fact::FolderHasRoom { folder } => tracing::info!(
                 folder = %folder.display(),
-                "appends succeed again in a log folder that was full"
+                "appends succeed again in a log directory that was full"
             ),
             Fact::LeaderUnreachable { leader, problem } => tracing::warn!(
                 leader = leader.0,
@@ -214,7 +214,7 @@ fn tell(facts: Vec<Fact>) {
                 partition = replica.partition.0,
                 leader = leader.0,
                 problem,
-                "a replica cannot copy its leader's records, and goes on trying"
+                "a replica cannot copy its leader's records, and keeps trying"
             ),
             Fact::LogDiscarded { replica, reason } => tracing::info!(
                 topic = &*replica.topic,

@@ -30,7 +30,7 @@ pub(crate) async fn give_up(shared: Arc<Shared>) {
         }
         if node.folders().iter().all(|folder| folder.has_failed()) {
             hand_over(&shared).await;
-            return shared.cannot_go_on("all its log folders are out of service");
+            return shared.cannot_go_on("all its log directories are out of service");
         }
         let view = node.view();
         let Some(own) = node.own_registration(&view.image) else { continue };
@@ -44,7 +44,7 @@ pub(crate) async fn give_up(shared: Arc<Shared>) {
             && view.image.broker_count() > 1
         {
             return shared.cannot_go_on(
-                "the controller has not learned of a failed log folder within log.dir.failure.timeout.ms",
+                "the controller has not learned of a failed log directory within log.dir.failure.timeout.ms",
             );
         }
         if let Some(controller) = shared.controller.get() {

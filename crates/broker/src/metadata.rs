@@ -288,7 +288,7 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     for folder in start::begin_run(&shared.node, *incarnation_id)?.iter().filter(|_| !is_alone) {
         tracing::warn!(
             folder = %folder.display(),
-            "this log folder has missed the last run of its broker; its replicas do not lead before they have caught up"
+            "this log directory has missed the last run of its broker; its replicas do not lead before they have caught up"
         );
     }
     let mut registration = start::registration(&shared.node, endpoints.clone(), *incarnation_id);

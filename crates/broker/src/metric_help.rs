@@ -7,7 +7,7 @@ pub(crate) fn help(name: &str) -> Option<&'static str> {
 }
 
 const HELP: &[(&str, &str)] = &[
-    ("headwater_acl_denials_total", "Checks of a right that the authorizer has denied."),
+    ("headwater_acl_denials_total", "Permission checks that the authorizer has denied."),
     ("headwater_acls", "ACLs of the cluster."),
     ("headwater_build_info", "Always 1; the label has the version."),
     ("headwater_consumergroup_info", "Always 1; the labels have the group's type and state."),
@@ -17,8 +17,8 @@ const HELP: &[(&str, &str)] = &[
     ),
     ("headwater_controller_refused_inputs_total", "Input of peers that the controller refused."),
     ("headwater_log_damaged_partitions", "Partitions whose log is damaged and needs a repair."),
-    ("headwater_log_dir_total_bytes", "Size of the disk that a log folder lies on."),
-    ("headwater_log_dir_usable_bytes", "Free bytes on the disk that a log folder lies on."),
+    ("headwater_log_dir_total_bytes", "Size of the disk that a log directory lies on."),
+    ("headwater_log_dir_usable_bytes", "Free bytes on the disk that a log directory lies on."),
     ("headwater_log_scrubbed_bytes_total", "Bytes of closed segments that were checked again."),
     (
         "headwater_network_refused_connections_total",
@@ -141,7 +141,7 @@ const HELP: &[(&str, &str)] = &[
         "kafka_log_logcleanermanager_uncleanable_partitions_count",
         "Partitions whose log cannot be compacted.",
     ),
-    ("kafka_log_logmanager_offlinelogdirectorycount", "Log folders that are out of service."),
+    ("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that are out of service."),
     (
         "kafka_network_requestchannel_requestqueuesize",
         "Requests that wait for a thread: none, a connection's thread handles them.",
@@ -308,7 +308,7 @@ const HELP: &[(&str, &str)] = &[
     ("kafka_server_replicamanager_isrexpands_total", "Replicas that have caught up."),
     ("kafka_server_replicamanager_isrshrinks_total", "Replicas that have fallen behind."),
     ("kafka_server_replicamanager_leadercount", "Partitions that this broker leads."),
-    ("kafka_server_replicamanager_offlinereplicacount", "Replicas in folders out of service."),
+    ("kafka_server_replicamanager_offlinereplicacount", "Replicas in directories out of service."),
     ("kafka_server_replicamanager_partitioncount", "Partitions that this broker holds."),
     (
         "kafka_server_replicamanager_partitionswithlatetransactionscount",

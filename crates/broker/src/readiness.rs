@@ -32,7 +32,7 @@ fn broker_obstacle(shared: &Shared) -> Option<String> {
     let failed = shared.node.folders().iter().filter(|folder| folder.has_failed());
     let failed: Vec<_> = failed.map(|folder| folder.path().display().to_string()).collect();
     if !failed.is_empty() {
-        return Some(format!("log folders out of service: {}", failed.join(", ")));
+        return Some(format!("log directories out of service: {}", failed.join(", ")));
     }
     // Without a leader a replica cannot catch up. No partition depends on a replica that is still being added.
     let is_behind = |one: &PartitionImage| {

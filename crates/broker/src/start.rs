@@ -81,7 +81,7 @@ pub enum StartError {
     #[error("the cluster refuses this broker: {0}")]
     Refused(headwater_metadata::command::CommandError),
     /// The temporary folder cannot be made.
-    #[error("the temporary folder cannot be made: {0}")]
+    #[error("the temporary directory cannot be made: {0}")]
     Temporary(#[source] std::io::Error),
     /// A thread or its runtime cannot be started.
     #[error("a thread cannot be started: {0}")]
@@ -311,7 +311,7 @@ fn tell_of_replay(folder: &LogFolder) {
     for name in folder.damaged_files() {
         tracing::error!(
             file = %folder.path().join(name).display(),
-            "a file is damaged; check the disk. Replicas in its folder catch up with the others before they lead. A partition \
+            "a file is damaged; check the disk. Replicas in its directory catch up with the others before they lead. A partition \
              without other replicas may lack its newest records, or serve deleted records again"
         );
     }
@@ -322,7 +322,7 @@ fn tell_of_replay(folder: &LogFolder) {
             frames,
             partitions,
             restored_bytes,
-            "the journal of a folder was read after a crash"
+            "the journal of a directory was read after a crash"
         );
     }
 }

@@ -61,7 +61,7 @@ fn choose(
         tracing::warn!(
             folder = %used.display(),
             volume,
-            "the data is not on the mounted volume: stop the node, move the folder's content there, and set log.dirs"
+            "the data is not on the mounted volume: stop the node, move the directory's content there, and set log.dirs"
         );
         return Ok(settings);
     }

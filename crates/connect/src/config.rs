@@ -87,7 +87,7 @@ const EXACTLY_ONCE: Setting = Setting::text(
 const FILE_FOLDERS: Setting = Setting::new(
     "file.connectors.allowed.paths",
     Kind::List,
-    "The folders in which the file connectors may read and write. Without it they refuse each file.",
+    "The directories in which the file connectors may read and write. Without it they refuse each file.",
 );
 const LISTENERS: Setting = Setting::new(
     "listeners",

@@ -46,7 +46,7 @@ impl Definition {
         // The answer to `GET /connectors/NAME` has `tasks` and `type`, and people save it.
         let known = ["name", "config", "initial_state", "tasks", "type"];
         if let Some(other) = members.keys().find(|it| !known.contains(&it.as_str())) {
-            return Err(format!("{other} stands beside config; move it into config"));
+            return Err(format!("{other} is outside config; move it into config"));
         }
         let member = |name: &str| members.get(name).map_or(Ok(None), |value| scalar(name, value));
         Self::named(Self::settings(config.get())?, member("name")?, member("initial_state")?)

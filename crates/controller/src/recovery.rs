@@ -33,7 +33,7 @@ pub enum RecoveryError {
     #[error("{} holds no metadata of a quorum", .0.display())]
     NoQuorum(PathBuf),
     /// The metadata folder is not the one with which the node is a member.
-    #[error("this metadata folder does not belong to node {0}")]
+    #[error("this metadata directory does not belong to node {0}")]
     OtherNode(BrokerId),
     /// A counter is too close to the end of its range.
     #[error("an epoch or a producer id is too large to jump ahead")]

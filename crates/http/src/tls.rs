@@ -59,7 +59,7 @@ impl Tls {
         }
         if client_auth != "none" && given.get(TRUST_STORE).or(given.get(TRUSTED)).is_none() {
             return refuse(
-                "the server would accept client certificates of every public authority: set \
+                "the server would accept client certificates of every public CA: set \
                  ssl.truststore.location",
             );
         }

@@ -148,7 +148,7 @@ impl Folder {
         }
         let task = self.log_folder.commit_task(plans.iter().map(|(_, plan)| plan));
         self.sync.lock().plans = plans;
-        let submitted = match buggify::fires("folder: the disk's queue is full") {
+        let submitted = match buggify::fires("directory: the disk's queue is full") {
             true => Err(QueueFull(task)),
             false => self.disk.submit(self.token, task),
         };

@@ -25,7 +25,7 @@ pub enum OpenFoldersError {
     #[error(transparent)]
     Folder(#[from] FolderError),
     /// They belong to different clusters.
-    #[error("the log folders belong to different clusters: {first} and {second}")]
+    #[error("the log directories belong to different clusters: {first} and {second}")]
     MixedClusters {
         /// One.
         first: String,
@@ -93,8 +93,8 @@ fn unusable(
     let is_orphaned = (folder.partitions > 0 || was_in_cluster) && !has_metadata;
     if folder.metadata == MetadataLog::Kafka || is_orphaned && !folder.has_own_files {
         return Some(format!(
-            "Apache Kafka wrote this folder, and Headwater does not run on it. Nothing in it was \
-             changed. Give log.dirs another folder, start the broker once and stop it; then \
+            "Apache Kafka wrote this directory, and Headwater does not run on it. Nothing in it was \
+             changed. Give log.dirs another directory, start the broker once and stop it; then \
              `headwater log adopt {} --data FOLDER --execute` copies the topics",
             shell_word(&folder.folder)
         ));
@@ -104,7 +104,7 @@ fn unusable(
         let cluster_id = folder.cluster_id.as_deref().unwrap_or("unknown");
         return Some(format!(
             "it belongs to cluster {cluster_id} and holds {}, but there is no metadata log in \
-             {}. If the disk of that folder is not mounted, mount it. A new cluster needs empty log folders",
+             {}. If the disk of that directory is not mounted, mount it. A new cluster needs empty log directories",
             counted_partitions(folder.partitions),
             metadata.folder.display()
         ));
@@ -112,7 +112,7 @@ fn unusable(
     if !folder.has_identity && !server.log_dirs_create {
         return Some(format!(
             "it has no meta.properties, and log.dirs.create.enable is false. If its disk is not \
-             mounted, mount it. `headwater log format {} --node-id {}` makes a new log folder",
+             mounted, mount it. `headwater log format {} --node-id {}` makes a new log directory",
             shell_word(&folder.folder),
             server.node_id
         ));
@@ -158,7 +158,7 @@ pub fn check_directories(node: &Node) -> Result<(), FolderError> {
     let remedy = match suspect {
         Some(new) => format!("run `headwater log format {} {options}`", shell_word(new.path())),
         None => format!(
-            "add an empty FOLDER to log.dirs and run `headwater log format FOLDER {options}`"
+            "add an empty directory DIR to log.dirs and run `headwater log format DIR {options}`"
         ),
     };
     let file = suspect.or(node.folders().first()).map(|folder| folder.path().to_owned());
@@ -167,7 +167,7 @@ pub fn check_directories(node: &Node) -> Result<(), FolderError> {
     Err(FolderError::Foreign {
         file: file.unwrap_or_default(),
         problem: format!(
-            "the log folder with directory.id={directory} is missing from log.dirs; it holds {count} \
+            "the log directory with directory.id={directory} is missing from log.dirs; it holds {count} \
              of this broker ({first} is one). If its disk is not mounted, mount it. If it \
              is lost, {remedy}: its partitions start empty"
         ),
@@ -184,7 +184,7 @@ pub fn missing_copies(node: &Node) -> Vec<String> {
         let (name, directory) = (&topic.name, missing.first()?.1.directory_of(node.me())?);
         let indexes = missing.iter().map(|(index, _)| index.to_string()).collect::<Vec<_>>().join(",");
         Some(format!(
-            "topic {name} has {} offline, because the log folder with the only replica is missing \
+            "topic {name} has {} offline, because the log directory with the only replica is missing \
              (directory.id={directory}). If its disk is not mounted, stop this node and mount it. If it is lost, \
              `headwater partition elect {name} -p {indexes} --unclean --execute{server}` gives the records up",
             counted_partitions(missing.len())

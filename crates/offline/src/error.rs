@@ -24,19 +24,19 @@ pub enum Error {
     #[error("no {0}: {1}")]
     System(&'static str, #[source] io::Error),
     /// A folder holds no log.
-    #[error("{}: neither a log folder nor one of a partition", .0.display())]
+    #[error("{}: neither a log directory nor one of a partition", .0.display())]
     NoLogs(PathBuf),
     /// The call needs a partition's folder, and got a file.
-    #[error("{}: name the partition's folder", .0.display())]
+    #[error("{}: name the partition's directory", .0.display())]
     NeedsPartition(PathBuf),
     /// The call needs a log folder, and got a part of one.
-    #[error("{}: name the broker's log folder", .0.display())]
+    #[error("{}: name the broker's log directory", .0.display())]
     NeedsLogFolder(PathBuf),
     /// A folder belongs to no node.
-    #[error("{} is no broker's log folder: it has no meta.properties", .0.display())]
+    #[error("{} is no broker's log directory: it has no meta.properties", .0.display())]
     NoIdentity(PathBuf),
     /// A broker has locked the folder.
-    #[error("the log folder {} is in use by a broker", .0.display())]
+    #[error("the log directory {} is in use by a broker", .0.display())]
     InUse(PathBuf),
     /// A partition's folder names no topic id.
     #[error("{}: it does not say which topic it is of", .0.display())]
@@ -93,7 +93,7 @@ pub enum Error {
     #[error("topic {0}: {1}")]
     NotAdopted(String, #[source] CommandError),
     /// The log folder belongs to the first cluster, and the metadata to the second.
-    #[error("the log folder belongs to cluster {0}, the metadata to {1}")]
+    #[error("the log directory belongs to cluster {0}, the metadata to {1}")]
     OtherCluster(String, String),
     /// These controllers answer at these addresses, so the quorum must not be recovered.
     #[error("the quorum was not recovered, because other controllers run: {}", listed(.0))]
@@ -125,17 +125,19 @@ impl Error {
             Self::InUse(_) | Self::Folder(FolderError::InUse { .. }) => "stop the broker first",
             Self::OpenLog(..) | Self::Damaged(_) => "`headwater log repair` says what can be saved",
             Self::OtherReplica(..) => {
-                "start this broker: it copies a replica anew when it finds the damage; if no other replica has the \
+                "start this broker: it copies a replica again when it finds the damage; if no other replica has the \
                  records, --force gives them up"
             }
-            Self::DamagedSource(_) => "to accept that, run `headwater log recover` on the folder",
+            Self::DamagedSource(_) => {
+                "to accept that, run `headwater log recover` on the directory"
+            }
             Self::JournaledSource(_) => {
                 "run `headwater log recover` on it, or on a copy if it is read-only"
             }
             Self::Unused(_) | Self::NoMetadata(_) => {
-                "start the broker on it once and stop it; where metadata.log.dir is another folder, give --metadata-dir"
+                "start the broker on it once and stop it; where metadata.log.dir is another directory, give --metadata-dir"
             }
-            Self::NotRegistered(_) => "start the broker on this folder once and stop it",
+            Self::NotRegistered(_) => "start the broker on this directory once and stop it",
             Self::NoActiveController(_) => {
                 "stop only this node, and start the others; most voters must run without it, so a quorum of one or \
                  two needs more voters first"
@@ -144,7 +146,7 @@ impl Error {
                 "give --command-config with the TLS and SASL settings of the controller listener, for a user with CLUSTER_ACTION"
             }
             Self::ControllersRun(_) => {
-                "if most voters still have their folders, start this node as it is; only if they are lost for good, \
+                "if most voters still have their directories, start this node as it is; only if they are lost for good, \
                  stop all nodes and compare the plans of the remaining controllers"
             }
             _ => return None,

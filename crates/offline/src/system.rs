@@ -89,7 +89,7 @@ pub fn size_bytes(disk: &dyn Disk, folder: &Path) -> u64 {
 
 /// A temporary log folder with a copy of the metadata in `log_folder`. Plans use it, because opening the metadata changes it.
 pub fn copy_metadata(disk: &dyn Disk, log_folder: &Path) -> Result<TempDir, Error> {
-    let copy = tempfile::tempdir().map_err(|error| Error::System("temporary folder", error))?;
+    let copy = tempfile::tempdir().map_err(|error| Error::System("temporary directory", error))?;
     let name = format!("{METADATA_TOPIC}-0");
     copy_partition(disk, &log_folder.join(&name), &copy.path().join(&name), &mut |_| {})?;
     Ok(copy)

@@ -140,7 +140,7 @@ impl SqlServer {
         let dropped = self.shared.queries.dropped();
         drop(self);
         if timeout(UNLOCK_TIME_MAX, dropped).await.is_err() {
-            tracing::warn!("the SQL server stops while its state folder is still locked");
+            tracing::warn!("the SQL server stops while its state directory is still locked");
         }
     }
 }

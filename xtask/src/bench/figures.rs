@@ -144,7 +144,7 @@ pub fn footprint(idle: [Option<u64>; 2], most: [Option<u64>; 2], start_ms: f64) 
         let [ours, kafka] = both.map(|mb| mb.map(|mb| format!("{mb} MB")).unwrap_or_default());
         [what.to_owned(), kafka, ours]
     };
-    let start = "from the start in a new folder to the first acknowledged record";
+    let start = "from the start in a new directory to the first acknowledged record";
     let rows = [
         row("resident when idle", idle),
         row("resident at most, under all cells", most),

@@ -429,7 +429,7 @@ async fn a_new_folder_can_be_forbidden() {
     Broker::start(server).await.unwrap().shutdown().await.unwrap();
     let (code, _, errors) = run(&["format", folder.to_str().unwrap()]);
     assert_eq!(code, 1);
-    assert!(errors.contains("only an empty folder"), "{errors}");
+    assert!(errors.contains("only an empty directory"), "{errors}");
 }
 
 /// What a folder holds, with every byte.
@@ -472,7 +472,7 @@ async fn a_folder_of_apache_kafka_is_refused_and_not_changed() {
         };
         for metadata in [folder.as_path(), &place.path().join("elsewhere")] {
             let refused = Broker::start(server(metadata)).await.unwrap_err().to_string();
-            assert!(refused.contains("Apache Kafka wrote this folder"), "{refused}");
+            assert!(refused.contains("Apache Kafka wrote this directory"), "{refused}");
             assert!(refused.contains("headwater log adopt"), "{refused}");
         }
         assert!(everything(folder) == before, "{}", folder.display());
@@ -725,7 +725,7 @@ async fn a_format_names_the_node_that_it_assumes_and_can_be_corrected() {
     Broker::start(server.build().unwrap()).await.unwrap().shutdown().await.unwrap();
     let before = everything(folder.path());
     assert_eq!(run(&["format", path(&folder), "--node-id", "3"]).0, 1);
-    assert!(everything(folder.path()) == before, "a used folder keeps its node");
+    assert!(everything(folder.path()) == before, "a used directory keeps its node");
 }
 
 #[test]

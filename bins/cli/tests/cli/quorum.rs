@@ -168,7 +168,7 @@ fn a_working_majority_refuses_a_recovered_node() {
     start_without_node_3(&mut cluster);
     let refusal = refused_start(&mut cluster, 3);
     assert_says(&refusal, "the former quorum has a working majority");
-    assert_says(&refusal, &format!("{METADATA} out of the log folder of node 3, and start it"));
+    assert_says(&refusal, &format!("{METADATA} out of the log directory of node 3, and start it"));
     remove_metadata(&mut cluster, 3);
     assert_nothing_is_lost(&mut cluster);
 }
@@ -182,7 +182,7 @@ fn a_node_with_newer_metadata_says_how_to_keep_it() {
         cluster.broker(3).restart();
         let refusal = refused_start(&mut cluster, 1);
         assert_says(&refusal, "This node has newer metadata");
-        assert_says(&refusal, &format!("{METADATA} out of the log folder of node 3 and"));
+        assert_says(&refusal, &format!("{METADATA} out of the log directory of node 3 and"));
         cluster.broker(3).kill();
         remove_metadata(&mut cluster, 3);
         if is_majority_lost {
@@ -209,7 +209,7 @@ fn a_node_with_older_metadata_joins_the_survivor() {
     cluster.broker(1).restart();
     let refusal = refused_start(&mut cluster, 3);
     assert_says(&refusal, "Node 1 had all of this node's metadata");
-    assert_says(&refusal, &format!("{METADATA} out of the log folder of this node"));
+    assert_says(&refusal, &format!("{METADATA} out of the log directory of this node"));
     remove_metadata(&mut cluster, 3);
     assert_nothing_is_lost(&mut cluster);
 }
@@ -308,7 +308,7 @@ fn acls_users_and_quotas_outlast_a_recovery_and_reach_an_empty_node() {
     for (survivor, emptied) in [(1, 2), (2, 1)] {
         (1..=2).for_each(|node| cluster.broker(node).kill());
         let recover = format!("quorum recover {} --execute", folder(&mut cluster, survivor));
-        assert_says(&done(&cluster, &recover), "revoked rights");
+        assert_says(&done(&cluster, &recover), "revoked permissions");
         remove_metadata(&mut cluster, emptied);
         cluster.start_stopped();
     }

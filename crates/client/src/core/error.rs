@@ -424,7 +424,7 @@ impl fmt::Display for Subject {
             Self::Group(id) => write!(f, "group {id}"),
             Self::Member(id) => write!(f, "member {id}"),
             Self::TransactionalId(id) => write!(f, "transactional id {id}"),
-            Self::LogDir { broker, path } => write!(f, "log folder {path} of broker {broker}"),
+            Self::LogDir { broker, path } => write!(f, "log directory {path} of broker {broker}"),
             Self::Resource(text) => f.write_str(text),
         }
     }

@@ -14,7 +14,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 const FILE: Setting =
-    Setting::text("file", "The file that gets the lines. The worker must allow its folder.")
+    Setting::text("file", "The file that gets the lines. The worker must allow its directory.")
         .required();
 
 /// It has one task, because there is one file.

@@ -30,7 +30,7 @@ const BYTE_ORDER_MARK: &[u8] = b"\xef\xbb\xbf";
 const PAUSE: Duration = Duration::from_millis(100);
 
 const FILE: Setting =
-    Setting::text("file", "The file to read. The worker must allow its folder.").required();
+    Setting::text("file", "The file to read. The worker must allow its directory.").required();
 pub(super) const TOPIC: Setting =
     Setting::text("topic", "The topic that gets the lines.").required();
 const BATCH: Setting = Setting::new("batch.size", Kind::Int, "The most lines in one batch.")

@@ -34,7 +34,7 @@ impl Folders {
         });
         found.ok_or_else(|| {
             let (path, setting) = (path.display(), self.setting);
-            Error::fatal(format_args!("the file {path} is outside the folders in {setting}"))
+            Error::fatal(format_args!("the file {path} is outside the directories in {setting}"))
         })
     }
 

@@ -34,7 +34,7 @@ impl Masks {
             })
         };
         add(MASK, stars, "the name needs a count of characters, as in column.mask.with.8.chars")?;
-        let rule = "the name must go on with ALGORITHM.with.salt.SALT, and the algorithm must be MD5, SHA-1, \
+        let rule = "the name must continue with ALGORITHM.with.salt.SALT, and the algorithm must be MD5, SHA-1, \
                     SHA-224, SHA-256, SHA-384 or SHA-512";
         add(HASH, hash, rule)?;
         let rule = "the name needs a count of characters, as in column.truncate.to.8.chars";

@@ -44,7 +44,7 @@ pub(super) const MASK: Setting = Setting::list(
 );
 pub(super) const HASH: Setting = Setting::list(
     "column.mask.hash.*",
-    "The text columns whose values become a hash. The name goes on with `[v2.]ALGORITHM.with.salt.SALT`.",
+    "The text columns whose values become a hash. The name continues with `[v2.]ALGORITHM.with.salt.SALT`.",
 );
 pub(super) const TRUNCATE: Setting = Setting::list(
     "column.truncate.to.*.chars",

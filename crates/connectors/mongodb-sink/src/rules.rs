@@ -56,7 +56,7 @@ impl Rules {
         let time_series = TimeSeries::new(settings)?;
         let mode = match (Handler::new(settings), first_changed(settings, NOT_FOR_EVENTS)) {
             (Some(_), Some(name)) => {
-                let rule = format!("it has no effect beside {}: remove it", HANDLER.name);
+                let rule = format!("it has no effect together with {}: remove it", HANDLER.name);
                 return Err(Finding::new(name, rule));
             }
             (Some(handler), None) => {

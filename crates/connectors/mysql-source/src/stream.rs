@@ -141,7 +141,7 @@ impl Stream<'_> {
                 task.unreadable(
                     &self.changes.provenance.place,
                     &fact,
-                    "look into the server's error log",
+                    "see the server's error log",
                 )?;
             }
             Event::Rotate(_) | Event::Format | Event::RowsQuery(_) | Event::Other => {}
@@ -160,7 +160,7 @@ impl Stream<'_> {
             return Ok(());
         }
         let fact = "a transaction with changes of a captured table has no end, or rolls back to an unknown savepoint";
-        let fix = "look into the server's error log";
+        let fix = "see the server's error log";
         self.task.unreadable(&self.changes.provenance.place, fact, fix)
     }
 

@@ -102,7 +102,7 @@ impl Tls {
         let material = stores(target)?;
         let checks_host = mode == SslMode::VerifyIdentity;
         if mode == SslMode::VerifyCa && material.trusted.is_none() {
-            let fix = format!("it needs the authority's certificate: set {}", names.truststore);
+            let fix = format!("it needs the CA certificate: set {}", names.truststore);
             return Err(Finding::new(names.ssl_mode, fix));
         }
         let is_optional = mode == SslMode::Preferred && store.is_none();

@@ -45,7 +45,7 @@ const PLUGIN: Setting =
         .or("pgoutput");
 const MISMATCH: Setting = Setting::text(
     "offset.mismatch.strategy",
-    "A slot that is past the stored offset stops the task. With `trust_greater_lsn` the task goes on at the slot.",
+    "A slot that is past the stored offset stops the task. With `trust_greater_lsn` the task continues at the slot.",
 )
 .one_of(&["no_validation", "trust_offset", "trust_greater_lsn"])
 .or("trust_offset");

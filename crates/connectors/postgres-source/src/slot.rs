@@ -214,7 +214,7 @@ pub(crate) fn plan(
             );
             if config.trusts_slot {
                 let takes_snapshot = mode == SnapshotMode::Always;
-                let warning = Some(format!("{gap}; the task goes on at the slot"));
+                let warning = Some(format!("{gap}; the task continues at the slot"));
                 return Ok(Plan { position: at_slot, takes_snapshot, warning });
             }
             let trust =

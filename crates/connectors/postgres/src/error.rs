@@ -29,7 +29,7 @@ pub fn classify_state(state: &str, message: &str) -> Error {
         "28000" => ": check that the role may log in, and that pg_hba.conf allows this connection",
         "3D000" => ": create the database, or correct its name in the connector's config",
         "3F000" => ": create the schema, or correct its name in the connector's config",
-        "42501" => ": grant this right to the connector's user",
+        "42501" => ": grant this permission to the connector's user",
         "53300" => ": close other connections, or raise the server's limit",
         _ => "",
     };

@@ -33,7 +33,7 @@ pub(crate) fn config(target: &Target) -> Result<ClientConfig, Error> {
     let root = target.ssl_root_cert.as_deref().filter(|path| *path != "system");
     if root.is_none() && target.ssl_mode == SslMode::VerifyCa {
         return Err(Error::fatal(
-            "sslmode=verify-ca needs the authority's certificate: set sslrootcert, or use verify-full",
+            "sslmode=verify-ca needs the CA certificate: set sslrootcert, or use verify-full",
         ));
     }
     // As in libpq, a root certificate makes `require` check the chain.

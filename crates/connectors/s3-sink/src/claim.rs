@@ -43,7 +43,7 @@ impl Claim {
         }
         let path = self.name.path(0).map_err(Error::fatal)?;
         Err(Error::fatal(format!(
-            "{NAMES_MAX} other files have names like {path}: move them, or write to another folder"
+            "{NAMES_MAX} other files have names like {path}: move them, or write to another directory"
         )))
     }
 

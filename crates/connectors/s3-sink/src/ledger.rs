@@ -298,7 +298,7 @@ impl Ledgers {
         match entry.filter(|it| it.version == VERSION) {
             Some(entry) => Ok(Ledger { path, entry, tag, is_new_reader: false }),
             None => Err(Error::fatal(format!(
-                "{path} is no commit record of version {VERSION}: use the release that wrote it, or delete it to go on \
+                "{path} is no commit record of version {VERSION}: use the release that wrote it, or delete it to continue \
                  at the group's offset"
             ))),
         }

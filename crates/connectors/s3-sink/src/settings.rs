@@ -139,7 +139,7 @@ pub(crate) const KEEPS_FILES: Setting = Setting::flag(
 .or("true");
 pub(crate) const COMMIT_DIR: Setting = Setting::text(
     "s3.commit.dir",
-    "The folder of the commit records. The default is `_headwater` in the folder of all files.",
+    "The directory of the commit records. The default is `_headwater` in the directory of all files.",
 );
 pub(crate) const CONDITIONAL: Setting = Setting::flag(
     "s3.conditional.writes",
@@ -236,13 +236,13 @@ pub(crate) const KEYS_FORMAT: Setting =
 pub(crate) const HEADERS_FORMAT: Setting =
     Setting::text("headers.format.class", "Confluent: the format of headers.").or("AvroFormat");
 pub(crate) const TOMBSTONES: Setting =
-    Setting::text("tombstone.encoded.partition", "Confluent: the folder for tombstones' keys.")
+    Setting::text("tombstone.encoded.partition", "Confluent: the directory for tombstones' keys.")
         .or("tombstone");
 pub(crate) const TOPICS_DIR: Setting =
-    Setting::text("topics.dir", "Confluent: the folder of all files. It may be empty.")
+    Setting::text("topics.dir", "Confluent: the directory of all files. It may be empty.")
         .or("topics");
 pub(crate) const FOLDER_DELIMITER: Setting =
-    Setting::text("directory.delim", "Confluent: the text between folders.").or("/");
+    Setting::text("directory.delim", "Confluent: the text between directories.").or("/");
 pub(crate) const FILE_DELIMITER: Setting =
     Setting::text("file.delim", "Confluent: the text between topic, partition and offset.").or("+");
 pub(crate) const OFFSET_WIDTH: Setting =
@@ -255,7 +255,7 @@ pub(crate) const PARTITIONER: Setting = Setting::text(
 .or("DefaultPartitioner");
 pub(crate) const AFFIX: Setting = Setting::text(
     "s3.schema.partition.affix.type",
-    "Confluent: the folder `schema_name=NAME` stands before or after the partitioner's.",
+    "Confluent: the directory `schema_name=NAME` stands before or after the partitioner's.",
 )
 .or("NONE")
 .one_of(&["NONE", "PREFIX", "SUFFIX"]);
@@ -265,15 +265,17 @@ const COMPATIBILITY: Setting = Setting::text(
 )
 .one_of(&["NONE", "BACKWARD", "FORWARD", "FULL"]);
 pub(crate) const FIELDS: Setting =
-    Setting::list("partition.field.name", "Confluent: the fields that name the folders.");
+    Setting::list("partition.field.name", "Confluent: the fields that name the directories.");
 pub(crate) const DURATION: Setting = number(
     "partition.duration.ms",
     -1,
     DURATION_MS_MAX,
-    "Confluent: the time that a folder spans.",
+    "Confluent: the time that a directory spans.",
 );
-pub(crate) const PATH_FORMAT: Setting =
-    Setting::text("path.format", "Confluent: that folder, as `'year'=YYYY/'month'=MM/'day'=dd`.");
+pub(crate) const PATH_FORMAT: Setting = Setting::text(
+    "path.format",
+    "Confluent: that directory, as `'year'=YYYY/'month'=MM/'day'=dd`.",
+);
 pub(crate) const LOCALE: Setting =
     Setting::text("locale", "Confluent: names of months and days need an English locale.").or("en");
 

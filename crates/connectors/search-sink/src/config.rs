@@ -200,7 +200,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting::refused("topic.index.map", "use the transform RegexRouter"),
     Setting::refused(
         "connection.trust.all.certificates",
-        "give the server's authority in a trust store",
+        "give the server's CA certificate in a trust store",
     )
     .or("false"),
     Setting::ignored("connection.compression"),

@@ -171,7 +171,7 @@ impl ConsumerError {
             | Self::NoOffset { .. }
             | Self::Truncated { .. }
             | Self::TopicRecreated { .. } => {
-                Some("seek to where reading should go on, or set auto.offset.reset")
+                Some("seek to where reading should continue, or set auto.offset.reset")
             }
             Self::Damaged { .. } => Some(
                 "seek behind the batch to lose it, or have the broker's log repaired; a batch that only its codec cannot read needs the consumer's feature of that name",
@@ -193,11 +193,11 @@ impl ConsumerError {
             },
             Self::Call(error) => error.remedy(),
             Self::Rebalanced => Some(
-                "go on polling; if it happens often, process less between two polls or raise max.poll.interval.ms",
+                "keep polling; if it happens often, process less between two polls or raise max.poll.interval.ms",
             ),
             Self::TooManyCommits { .. } => Some("wait for commits before you ask for more"),
             Self::Abandoned { .. } => Some(
-                "go on polling to get the record again; call Ack::done for one that cannot be worked on",
+                "keep polling to get the record again; call Ack::done for one that cannot be worked on",
             ),
             Self::NoGroup => Some("set group.id"),
             Self::NothingToRead => {

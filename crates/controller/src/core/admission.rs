@@ -75,7 +75,7 @@ impl<T> Core<T> {
         if answers || holder == self.options.raft_id {
             let advice = match holder == asked.raft_id {
                 true => {
-                    "this node's metadata folder is a copy of that node's; start with empty folders and another node.id"
+                    "this node's metadata directory is a copy of that node's; start with empty directories and another node.id"
                 }
                 false => "give this node another node.id, or stop that one",
             };

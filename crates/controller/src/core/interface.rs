@@ -182,7 +182,7 @@ pub enum CoreError {
         supported: i16,
     },
     /// What was found on disk does not go together.
-    #[error("the metadata folder is damaged: {0}")]
+    #[error("the metadata directory is damaged: {0}")]
     Inconsistent(String),
     /// The quorum does not take this node as a member.
     #[error("{0}")]

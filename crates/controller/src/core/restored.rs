@@ -133,7 +133,7 @@ pub(super) fn check_restored(options: &CoreOptions, restored: &Restored) -> Resu
     let committed = restored.hard_state.commit;
     if committed > expected && restored.members(&options.voters).len() > 1 {
         return refuse(format!(
-            "its log ends with entry {expected}, but entry {committed} was committed; move the folder \
+            "its log ends with entry {expected}, but entry {committed} was committed; move the directory \
              __cluster_metadata-0 away, and this node copies the metadata from the others"
         ));
     }

@@ -18,7 +18,7 @@ pub enum OpenError {
     Record(#[from] RecordError),
     /// The folder belongs to a larger quorum, and the node was started as the only voter.
     #[error(
-        "the metadata folder {} belongs to a quorum with nodes {}, and this node was started without \
+        "the metadata directory {} belongs to a quorum with nodes {}, and this node was started without \
          them: set controller.quorum.voters or controller.quorum.bootstrap.servers again", path.display(), list(others)
     )]
     OtherVoters {

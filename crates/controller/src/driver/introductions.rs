@@ -190,7 +190,7 @@ impl<T> Driver<T> {
         let reason = match &theirs.cluster_id {
             other if other == id => format!(
                 "controller {node} has other metadata than this node under the same cluster id {id}, because one of \
-                 them has begun anew: keep all folders, and look for a metadata folder that is lost or not mounted"
+                 them has started with empty metadata: keep all directories, and look for a metadata directory that is lost or not mounted"
             ),
             other => format!(
                 "this node's metadata belongs to cluster {id}, and controller {node} belongs to cluster {other}: \
@@ -227,7 +227,7 @@ impl Introductions {
         }
         if self.heartbeats_ahead >= REFUSALS_MAX {
             let text = "the metadata log lacks entries that this node has acknowledged, as a backup would: move the \
-                        folder __cluster_metadata-0 away, and this node copies the metadata from the others";
+                        directory __cluster_metadata-0 away, and this node copies the metadata from the others";
             self.failure = Some(text.to_owned());
         }
     }

@@ -13,7 +13,7 @@ const LEADERLESS_TICKS_MAX: usize = 100;
 const JUMP: u64 = EPOCH_JUMP.unsigned_abs() as u64;
 
 const BOTH_WRITTEN: &str = "If clients have written to the recovered node, each side has records that the other \
-                            lacks: copy the log folders first (docs/operating/recovery.md)";
+                            lacks: copy the log directories first (docs/operating/recovery.md)";
 
 /// The end of a metadata log.
 #[derive(Clone, Copy, Debug)]
@@ -95,8 +95,8 @@ impl Rivals {
         if !std::mem::replace(&mut self.told, true) {
             tracing::error!(
                 other_node = other.node.0,
-                "a recovered quorum and the former one both run, and this node goes on: stop the recovered nodes, \
-                 and keep all folders (docs/operating/recovery.md)"
+                "a recovered quorum and the former one both run, and this node keeps running: stop the recovered nodes, \
+                 and keep all directories (docs/operating/recovery.md)"
             );
         }
         None
@@ -108,8 +108,8 @@ pub(crate) fn refusal_of_survivor(own: &Report, other: &Report) -> Option<String
     replaces(own, other).filter(|_| works(&other.view))?;
     Some(format!(
         "this node was recovered, but the former quorum has a working majority (node {} answers). Leave those nodes \
-         as they are. {BOTH_WRITTEN}. To join them again, move the folder __cluster_metadata-0 out of the log \
-         folder of node {}, and start it",
+         as they are. {BOTH_WRITTEN}. To join them again, move the directory __cluster_metadata-0 out of the log \
+         directory of node {}, and start it",
         other.node, own.node
     ))
 }
@@ -128,10 +128,9 @@ fn replaces<'r>(later: &'r Report, former: &'r Report) -> Option<(&'r VoterSet, 
 
 fn advice_to_former(own: LogEnd, former: &VoterSet, recovered: &VoterSet, told: &View) -> String {
     let survivor = recovered.voters.first().map_or(-1, |voter| voter.node.0);
-    let join =
-        "move the folder __cluster_metadata-0 out of the log folder of this node, and start it";
+    let join = "move the directory __cluster_metadata-0 out of the log directory of this node, and start it";
     let go_back = format!(
-        "stop all nodes, move the folder __cluster_metadata-0 out of the log folder of node {survivor} and of each \
+        "stop all nodes, move the directory __cluster_metadata-0 out of the log directory of node {survivor} and of each \
          node that has joined it, and start all nodes; if no majority of the former voters is left, recover this \
          node before that start"
     );

@@ -26,7 +26,7 @@ pub enum FolderError {
     Storage(#[from] StorageError),
     /// It has votes, and no record of the voters that they belong to.
     #[error(
-        "the metadata folder {} has lost its file voter-set, or belongs to another node.id: move it away, and this \
+        "the metadata directory {} has lost its file voter-set, or belongs to another node.id: move it away, and this \
          node copies the metadata from the others",
         path.display()
     )]

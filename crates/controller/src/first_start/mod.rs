@@ -73,16 +73,16 @@ pub enum Obstacle {
     #[error("it is not ready yet")]
     NotReady,
     /// Its folder is not the one that it began the first start with.
-    #[error("its metadata folder was replaced during the first start; {ADVICE}")]
+    #[error("its metadata directory was replaced during the first start; {ADVICE}")]
     Replaced,
     /// It is prepared to vote together with other folders.
-    #[error("it is prepared for metadata folders that have been replaced since; {ADVICE}")]
+    #[error("it is prepared for metadata directories that have been replaced since; {ADVICE}")]
     OtherSet,
 }
 
 /// The way out when a folder was replaced before the first start has ended.
 const ADVICE: &str = "once every voter answers and none of them belongs to a cluster, remove the metadata \
-                      folders of all voters and start again";
+                      directories of all voters and start again";
 
 const ONLY_JOINS: &str =
     "this node only joins a cluster that exists, and no active controller answers";
@@ -234,8 +234,8 @@ impl FirstStart {
             _ => self.reports.values().find_map(Report::quorum)?.cluster_id.clone(),
         };
         (*own != other).then(|| format!(
-            "this node belongs to cluster {own} by its log folders or its cluster.id, and its controllers belong to \
-             cluster {other}: correct controller.quorum.*, or give this node new folders and cluster.id={other}"
+            "this node belongs to cluster {own} by its log directories or its cluster.id, and its controllers belong to \
+             cluster {other}: correct controller.quorum.*, or give this node new directories and cluster.id={other}"
         ))
     }
 

@@ -113,7 +113,7 @@ pub enum RecordError {
     Disk(#[from] DiskError),
     /// Its content makes no sense.
     #[error(
-        "{} is damaged: this node cannot know whether it may vote; remove its metadata folder and let it \
+        "{} is damaged: this node cannot know whether it may vote; remove its metadata directory and let it \
          join as a new voter", path.display()
     )]
     Damaged {

@@ -298,7 +298,7 @@ impl Runner {
             tracing::error!(error, "the controller stops");
             *lock(&self.world.shared.failure) = Some(error);
         } else if let Err(error) = self.driver.close() {
-            tracing::warn!(%error, "the metadata folder was not closed cleanly");
+            tracing::warn!(%error, "the metadata directory was not closed cleanly");
         }
         Self::refuse_all(&mut requests);
         // Other voters may still commit the commands that wait. A lone voter is the only one that could.
@@ -588,7 +588,7 @@ fn log_changes(before: &QuorumStatus, now: &QuorumStatus) {
 fn reason_of(error: &MessageError) -> &'static str {
     match error {
         MessageError::OtherCluster { .. } => OTHER_CLUSTER,
-        MessageError::NotForUs { .. } => "for another node or an earlier folder of this one",
+        MessageError::NotForUs { .. } => "for another node or an earlier directory of this one",
         MessageError::NoPeer { .. } => "from no member",
         MessageError::Kind { .. } => "malformed",
         MessageError::Impossible { field, .. } => field,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the log in {} is damaged or incomplete before its entry {committed}, which was committed. If other voters remain, \
-     move the folder away, and this node copies the metadata from them. Else restore the folder from a backup, or give up \
+     move the directory away, and this node copies the metadata from them. Else restore the directory from a backup, or give up \
      the damaged entry and all later ones with `headwater quorum recover`", folder.display()
 )]
 #[non_exhaustive]

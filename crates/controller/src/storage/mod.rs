@@ -72,7 +72,7 @@ pub enum StorageError {
     },
     /// Neither slot of Raft's state can be read.
     #[error(
-        "{} is damaged: this node cannot know what it has voted for; remove its metadata folder \
+        "{} is damaged: this node cannot know what it has voted for; remove its metadata directory \
          and let it join as a new voter", path.display()
     )]
     HardStateDamaged {
@@ -82,7 +82,7 @@ pub enum StorageError {
     /// Raft's state is gone, but not the log.
     #[error(
         "{} is missing though there is a metadata log: this node cannot know what it has voted \
-         for; remove its metadata folder and let it join as a new voter", path.display()
+         for; remove its metadata directory and let it join as a new voter", path.display()
     )]
     HardStateMissing {
         /// The file.
@@ -102,7 +102,7 @@ pub enum StorageError {
     /// The folder belongs to Apache Kafka.
     #[error(
         "{} was written by Apache Kafka's own controller, which Headwater cannot read: give \
-         metadata.log.dir another folder, or move this one away", folder.display()
+         metadata.log.dir another directory, or move this one away", folder.display()
     )]
     OfKafka {
         /// The folder.
@@ -111,7 +111,7 @@ pub enum StorageError {
     /// The log begins behind the newest snapshot that can be read.
     #[error(
         "the metadata log begins with entry {log_start}, but the newest snapshot that can be read \
-         ends with entry {snapshot}{}. If other voters remain, move the folder {METADATA_TOPIC}-0 away, and this \
+         ends with entry {snapshot}{}. If other voters remain, move the directory {METADATA_TOPIC}-0 away, and this \
          node copies the metadata from them",
         damaged_list(damaged)
     )]

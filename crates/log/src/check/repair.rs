@@ -70,7 +70,7 @@ impl fmt::Display for RepairStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::TakeOut { file, bytes: 0, offsets: Some(offsets), .. } => {
-                write!(f, "go on without {}: {offsets} are lost", file.display())
+                write!(f, "continue without {}: {offsets} are lost", file.display())
             }
             Self::TakeOut { file, position, bytes, offsets, is_torn_tail } => {
                 let what = if *is_torn_tail { "cut the torn tail of" } else { "take out" };
@@ -82,7 +82,7 @@ impl fmt::Display for RepairStep {
                 }
             }
             Self::MendHeader { file, position, offsets, problem } => {
-                write!(f, "put the header at byte {position} of {} right", file.display())?;
+                write!(f, "fix the header at byte {position} of {}", file.display())?;
                 match offsets {
                     Some(offsets) => write!(f, " for {offsets}: {problem}"),
                     None => write!(f, ": {problem}"),
@@ -111,7 +111,7 @@ impl fmt::Display for NewEnd {
         let Self { at, lost, begins_anew } = self;
         match begins_anew {
             true => write!(f, "start empty at offset {at}: {lost} are lost"),
-            false => write!(f, "go on at offset {at}: {lost} are lost"),
+            false => write!(f, "continue at offset {at}: {lost} are lost"),
         }
     }
 }

@@ -22,7 +22,7 @@ pub(super) fn claim(
         let other = disk.list(path)?.into_iter().find(|entry| !may_be_in_new_folder(&entry.name));
         if let Some(other) = other {
             let problem = format!(
-                "it is missing, but the folder holds {:?}: a new log folder must be empty",
+                "it is missing, but the directory holds {:?}: a new log directory must be empty",
                 other.name
             );
             return Err(foreign(problem));
@@ -76,7 +76,7 @@ impl LogFolder {
         let survey = survey_folder(disk, path)?;
         if survey.partitions > 0 || survey.metadata != MetadataLog::Missing {
             let problem =
-                String::from("it holds partitions: only an empty folder can be formatted");
+                String::from("it holds partitions: only an empty directory can be formatted");
             return Err(FolderError::Foreign { file: path.to_owned(), problem });
         }
         let directory_id = Some(options.new_directory_id);

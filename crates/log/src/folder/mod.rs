@@ -55,7 +55,7 @@ const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
     /// Another broker has it.
-    #[error("the log folder {} is in use by another broker", folder.display())]
+    #[error("the log directory {} is in use by another broker", folder.display())]
     InUse {
         /// The folder.
         folder: PathBuf,

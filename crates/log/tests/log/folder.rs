@@ -344,7 +344,7 @@ fn a_partition_that_was_never_written_is_not_missed() {
     log.close_clean().unwrap();
     folder.close_clean(&[checkpoint(&log)], 7).unwrap();
     drop(folder);
-    assert!(disk.list(Path::new("/data/orders-3")).is_err(), "it has no folder");
+    assert!(disk.list(Path::new("/data/orders-3")).is_err(), "it has no directory");
     assert_eq!(check_whole_folder(&disk, Path::new("/data")).unwrap(), []);
 }
 
@@ -444,7 +444,7 @@ fn only_a_folder_without_partitions_is_formatted() {
     assert!(survey.has_identity);
     assert_eq!((survey.partitions, survey.metadata), (1, MetadataLog::Missing));
     let refused = LogFolder::format(&disk, path, id(5)).unwrap_err();
-    assert!(refused.to_string().contains("only an empty folder"), "{refused}");
+    assert!(refused.to_string().contains("only an empty directory"), "{refused}");
 }
 
 #[test]

@@ -45,8 +45,8 @@ pub(super) fn about(given: &Given) -> Vec<Doubt> {
             doubt(
                 name,
                 format!(
-                    "{name} names the folder {folder:?}, which looks like a path of Windows: here it \
-                     is a folder below the current one (in a properties file a backslash is an escape)"
+                    "{name} names the directory {folder:?}, which looks like a path of Windows: here it \
+                     is a directory below the current one (in a properties file a backslash is an escape)"
                 ),
             );
         }
@@ -54,7 +54,7 @@ pub(super) fn about(given: &Given) -> Vec<Doubt> {
             doubt(
                 name,
                 format!(
-                    "{name} names the folder {folder}, and the broker takes quotes, ~ and $ as part of the name: \
+                    "{name} names the directory {folder}, and the broker takes quotes, ~ and $ as part of the name: \
                      write the full path without them"
                 ),
             );

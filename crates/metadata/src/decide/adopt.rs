@@ -40,7 +40,7 @@ pub(super) fn adopt(
     for partition in &command.partitions {
         if !broker.log_dirs.contains(&partition.directory) {
             let text = format!(
-                "Broker {} has not registered the log folder {}.",
+                "Broker {} has not registered the log directory {}.",
                 command.broker, partition.directory
             );
             return refuse(ErrorCode::LogDirNotFound, text);

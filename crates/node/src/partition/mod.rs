@@ -67,7 +67,7 @@ use warming::Warming;
 pub(crate) use watches::ReplicaRead;
 
 /// Why a partition is out of service whose folder can no longer be written to.
-const FOLDER_FAILED: &str = "its log folder has failed";
+const FOLDER_FAILED: &str = "its log directory has failed";
 
 /// Why a partition could not do what was asked.
 #[derive(Debug, Error)]

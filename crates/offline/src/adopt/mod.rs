@@ -158,7 +158,7 @@ fn refuse_foreign_ids(place: &Place, topic: &mut TopicPlan) -> Result<(), Error>
             folder_identity(&*place.disk, &folder)?.and_then(|source| source.cluster_id);
         if cluster_id != place.identity.cluster_id {
             topic.refused.push(format!(
-                "{} is no log folder of this cluster, and the ids in its records could collide with this cluster's: \
+                "{} is no log directory of this cluster, and the ids in its records could collide with this cluster's: \
                  adopt it on a single node, then grow that node to a cluster",
                 folder.display()
             ));

@@ -177,7 +177,7 @@ impl TopicPlan {
         let mut refused = Vec::new();
         let ids: BTreeSet<TopicId> = found.iter().filter_map(|one| one.topic_id).collect();
         if ids.len() > 1 {
-            refused.push("its folders are of several topics of that name".to_owned());
+            refused.push("its directories are of several topics of that name".to_owned());
         }
         let known = ids.first().copied();
         let id = match known {

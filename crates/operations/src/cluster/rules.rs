@@ -72,7 +72,7 @@ impl Survey {
                 message: "the quorum has no majority without voter",
                 subjects: texts(breaks_quorum.then_some(node)),
                 remedy: match are_all_up {
-                    true => "a quorum needs three voters to go on without one".into(),
+                    true => "a quorum needs three voters to survive the loss of one".into(),
                     false => "start the other voters first; `headwater quorum describe` shows them"
                         .into(),
                 },
@@ -228,9 +228,9 @@ impl Survey {
             Finding {
                 severity: Severity::Warning,
                 kind: "log_dir_offline",
-                message: "log folders that have failed",
+                message: "log directories that have failed",
                 subjects: self.failed_folders.clone(),
-                remedy: "mend or replace the disk, and restart its broker".into(),
+                remedy: "repair or replace the disk, and restart its broker".into(),
             },
             Finding {
                 severity: Severity::Warning,

@@ -39,7 +39,7 @@ pub enum Command {
     /// Describe and alter configs of topics, brokers, the cluster and groups
     #[command(subcommand)]
     Config(config::Command),
-    /// List, add, remove and explain the rights of principals
+    /// List, add, remove and explain ACLs
     #[command(subcommand)]
     Acl(acl::Command),
     /// Show consumer groups, their lag and members, and change their offsets
@@ -51,7 +51,7 @@ pub enum Command {
     /// Show transactions, find those that hang, and abort them
     #[command(subcommand)]
     Transaction(transaction::Command),
-    /// Describe the cluster, check its health, and take nodes out
+    /// Describe the cluster, check its health, and drain or remove nodes
     #[command(subcommand)]
     Cluster(cluster::Command),
     /// Describe the metadata quorum, change its voters, and recover it
@@ -76,10 +76,10 @@ pub enum Command {
     Produce(produce::Produce),
     /// Read records and print them
     Consume(consume::Consume),
-    /// Measure how fast a cluster is
+    /// Measure throughput and latency
     #[command(subcommand)]
     Perf(perf::Command),
-    /// Look into log files, prove and repair them
+    /// Dump, verify and repair log segments
     #[command(subcommand)]
     Log(log::Command),
     /// Save the addresses and options of clusters under names
@@ -93,7 +93,7 @@ pub enum Command {
     Generate(generate::Command),
     /// Write completions for a shell
     Completions(completions::Completions),
-    /// Write the man pages into a folder
+    /// Write the man pages into a directory
     #[command(hide = true)]
     Manual(manual::Manual),
 }

@@ -23,8 +23,8 @@ pub async fn ask(address: &str, call: Call<'_>, global: &Global) -> Result<Strin
         Call { url: &url, tls, timeout: global.timeout, bytes_max: ANSWER_BYTES_MAX, ..call };
     let answer = call.send().await.map_err(|error| {
         let remedy = match error.kind() {
-            std::io::ErrorKind::InvalidData => "use a name that the port's certificate has, and give its authority: -X security.protocol=SSL -X ssl.ca.location=FILE",
-            _ => "run it beside the node, and name the node's `metrics.listener` with --metrics; a port with TLS needs https://",
+            std::io::ErrorKind::InvalidData => "use a name that the port's certificate has, and give its CA certificate: -X security.protocol=SSL -X ssl.ca.location=FILE",
+            _ => "run it on the node's machine, and name the node's `metrics.listener` with --metrics; a port with TLS needs https://",
         };
         Failure::unreachable(format!("no answer from {address}: {error}")).with_remedy(remedy)
     })?;

@@ -72,30 +72,30 @@ fn remedy(
             "this machine cannot resolve that name: check its name service, or correct listeners",
         ),
         Some(io::ErrorKind::PermissionDenied) => {
-            Some("give this user the folder, or take another one with --set log.dirs=FOLDER")
+            Some("give this user the directory, or take another one with --set log.dirs=DIR")
         }
         Some(io::ErrorKind::StorageFull) => {
-            Some("make room, or take another folder with --set log.dirs=FOLDER")
+            Some("make room, or take another directory with --set log.dirs=DIR")
         }
         Some(io::ErrorKind::ReadOnlyFilesystem) => {
-            Some("take a folder that can be written to with --set log.dirs=FOLDER")
+            Some("take a directory that can be written to with --set log.dirs=DIR")
         }
         Some(io::ErrorKind::AlreadyExists | io::ErrorKind::NotADirectory) => {
-            Some("that is a file; log.dirs names folders")
+            Some("that is a file; log.dirs names directories")
         }
         _ if text.contains("in use by another") => Some(
-            "a folder belongs to one running broker: stop the other one, or take another folder \
-             with --set log.dirs=FOLDER",
+            "a directory belongs to one running broker: stop the other one, or take another directory \
+             with --set log.dirs=DIR",
         ),
         _ if text.contains("newer than this program") || text.contains("newer version") => {
             Some("start the version that wrote it, or a newer one")
         }
         _ if text.contains("belongs to node") => Some(
-            "start that node with --set node.id=NUMBER, or take another folder with --set \
-             log.dirs=FOLDER",
+            "start that node with --set node.id=NUMBER, or take another directory with --set \
+             log.dirs=DIR",
         ),
         _ if text.contains("belong to different clusters") => {
-            Some("give log.dirs only folders of one cluster")
+            Some("give log.dirs only directories of one cluster")
         }
         _ => None,
     }
@@ -149,7 +149,7 @@ mod tests {
         assert!(text.contains("--set log.dirs="), "{text}");
         let node = Outer("/data/meta.properties: it belongs to node 5, not 1", None);
         assert!(with_remedy(&node).contains("--set node.id="));
-        let locked = Outer("the log folder /data is in use by another broker", None);
+        let locked = Outer("the log directory /data is in use by another broker", None);
         assert!(with_remedy(&locked).contains("stop the other one"));
         let newer = Outer("/data/meta.properties: written by a newer version", None);
         assert!(with_remedy(&newer).contains("a newer one)"));

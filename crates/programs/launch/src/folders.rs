@@ -45,24 +45,24 @@ pub fn check_new_folders(server: &ServerConfig) -> Result<(), String> {
 fn check_one(folder: &Path) -> Result<(), String> {
     let shown = folder.display();
     let absolute = std::path::absolute(folder)
-        .map_err(|error| format!("the log folder {shown} cannot be found: {error}"))?;
+        .map_err(|error| format!("the log directory {shown} cannot be found: {error}"))?;
     let Some(there) = absolute.ancestors().find(|one| one.exists()) else {
-        return Err(format!("the log folder {shown} is on no file system"));
+        return Err(format!("the log directory {shown} is on no file system"));
     };
     if !there.is_dir() {
         return Err(format!(
-            "the log folder {shown} cannot be used: {} is a file",
+            "the log directory {shown} cannot be used: {} is a file",
             there.display()
         ));
     }
     access(there, Access::WRITE_OK | Access::EXEC_OK).map_err(|error| {
-        format!("the log folder {shown} cannot be written: {}: {error}", there.display())
+        format!("the log directory {shown} cannot be written: {}: {error}", there.display())
     })?;
     match first_denied(folder, &|path, wanted| access(path, wanted) == Err(Errno::ACCESS)) {
         None => Ok(()),
         Some(path) => Err(format!(
-            "the log folder {shown} cannot be used: this user has no permission for {}. If a tool \
-             ran as root there, give the folder back to the broker's user with `chown -R`",
+            "the log directory {shown} cannot be used: this user has no permission for {}. If a tool \
+             ran as root there, give the directory back to the broker's user with `chown -R`",
             path.display()
         )),
     }

@@ -35,7 +35,7 @@ const NAME: &str = "connect";
 
 pub(crate) const KIND: Kind = Kind {
     name: NAME,
-    about: "Run a worker of Kafka Connect alone, beside any Kafka cluster",
+    about: "Run a worker of Kafka Connect alone, for any Kafka cluster",
     options,
     prepare,
 };

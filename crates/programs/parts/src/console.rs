@@ -40,7 +40,7 @@ const OWN: [&str; 9] = [
 
 pub(crate) const KIND: Kind = Kind {
     name: NAME,
-    about: "Run the web console alone, beside any Kafka cluster",
+    about: "Run the web console alone, for any Kafka cluster",
     options: |command, mode| {
         let read_only = Arg::new(READ_ONLY).long(READ_ONLY).action(ArgAction::SetTrue);
         NAMES.options(command, mode).arg(read_only.help("Refuse all changes through the console"))

@@ -38,7 +38,8 @@ pub(crate) fn folder(parts: &[&str]) -> Result<TempDir, String> {
         return Err(format!("--demo needs the embedded part {missing}"));
     }
     let folder = tempfile::Builder::new().prefix("headwater-demo-").tempdir();
-    folder.map_err(|error| format!("--demo cannot create a temporary folder; set TMPDIR: {error}"))
+    folder
+        .map_err(|error| format!("--demo cannot create a temporary directory; set TMPDIR: {error}"))
 }
 
 /// The broker's defaults, as `KEY=VALUE`.
@@ -55,7 +56,7 @@ pub(crate) fn check_log_folder(folder: &Path) -> Result<(), String> {
     if folder.join("meta.properties").exists() && !folder.join(MARK).exists() {
         let shown = folder.display();
         return Err(format!(
-            "{shown} holds data that --demo did not create: name an empty folder, or none"
+            "{shown} holds data that --demo did not create: name an empty directory, or none"
         ));
     }
     Ok(())
@@ -64,7 +65,7 @@ pub(crate) fn check_log_folder(folder: &Path) -> Result<(), String> {
 /// Call it after the broker's start, because the broker takes a new folder only if it is empty.
 pub(crate) fn mark_log_folder(folder: &Path) -> Result<(), Fault> {
     let path = folder.join(MARK);
-    std::fs::write(&path, "`headwater-platform --demo` has created this folder.\n")
+    std::fs::write(&path, "`headwater-platform --demo` has created this directory.\n")
         .map_err(|error| Fault::permanent(format!("{}: {error}", path.display())))
 }
 

@@ -94,7 +94,7 @@ fn command() -> Command {
         .value_name("LEVEL")
         .env("HEADWATER_LOG_LEVEL")
         .default_value(logging::DEFAULT)
-        .help("The level of the log on standard error: off, error, warn, info, debug, trace");
+        .help("The log level: off, error, warn, info, debug, trace");
     let mut command = Command::new(NAME)
         .version(headwater_service::VERSION)
         .after_help(AFTER_HELP)

@@ -19,7 +19,7 @@ const NAME: &str = "registry";
 
 pub(crate) const KIND: Kind = Kind {
     name: NAME,
-    about: "Run the schema registry alone, beside any Kafka cluster",
+    about: "Run the schema registry alone, for any Kafka cluster",
     options: |command, mode| NAMES.options(command, mode),
     prepare: |matches, context| {
         service::prepare(RegistryService, NAMES.gather(matches, context)?, context)

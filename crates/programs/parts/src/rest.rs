@@ -18,7 +18,7 @@ const NAME: &str = "rest";
 
 pub(crate) const KIND: Kind = Kind {
     name: NAME,
-    about: "Run the REST proxy alone, beside any Kafka cluster",
+    about: "Run the REST proxy alone, for any Kafka cluster",
     options: |command, mode| NAMES.options(command, mode),
     prepare: |matches, context| {
         service::prepare(RestService, NAMES.gather(matches, context)?, context)

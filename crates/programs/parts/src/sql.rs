@@ -30,7 +30,7 @@ const NAME: &str = "sql";
 
 pub(crate) const KIND: Kind = Kind {
     name: NAME,
-    about: "Run the server for streaming SQL alone, beside any Kafka cluster",
+    about: "Run the server for streaming SQL alone, for any Kafka cluster",
     options,
     prepare,
 };

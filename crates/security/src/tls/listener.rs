@@ -149,7 +149,7 @@ impl ListenerTls {
             |applies: bool, text: &str| warnings.extend(applies.then(|| text.to_owned()));
         warn(
             self.client_auth != ClientAuth::None && self.parts.trust.store.is_empty(),
-            "ssl.client.auth accepts certificates of every public authority; set ssl.truststore.location",
+            "ssl.client.auth accepts certificates of every public CA; set ssl.truststore.location",
         );
         if let Some(leaf) = self.leaf() {
             warn(

@@ -216,7 +216,7 @@ impl Keeper<'_> {
                 return Err(progress::state_lost(&query.id, topic));
             }
             return Err(Refusal::failed(format_args!(
-                "the topic {topic} was deleted; RESET QUERY {} recomputes its records; to go on without them, create it \
+                "the topic {topic} was deleted; RESET QUERY {} recomputes its records; to continue without them, create it \
                  with its former partitions and cleanup.policy, then PAUSE and RESUME the query",
                 query.id
             )));

@@ -92,7 +92,7 @@ fn offsets_lost(id: &str, group: &str, partitions: &BTreeMap<String, Vec<i32>>) 
     }
     Refusal::bad_statement(format_args!(
         "the query {id} has lost its offsets (offsets.retention.minutes), and would read records \
-         again; say where it goes on with `headwater group reset-offsets {group}{options}`, or \
+         again; say where it continues with `headwater group reset-offsets {group}{options}`, or \
          recompute it with RESET QUERY {id}"
     ))
 }

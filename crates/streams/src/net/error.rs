@@ -51,13 +51,13 @@ pub enum StreamsError {
         differences: Vec<String>,
     },
     /// The group does not let the application go on.
-    #[error("the group cannot go on: {reason}")]
+    #[error("the group cannot continue: {reason}")]
     Group {
         /// The reason.
         reason: String,
     },
     /// Another copy has locked the state folder.
-    #[error("another process uses the state folder {}; give each copy its own state.dir", .path.display())]
+    #[error("another process uses the state directory {}; give each copy its own state.dir", .path.display())]
     FolderInUse {
         /// The folder.
         path: PathBuf,

@@ -81,7 +81,7 @@ pub(super) const PIPELINE: Setting = Setting::text(
 );
 pub(super) const PIPELINE_ORDER: Setting = Setting::text(
     "cursor.pipeline.order",
-    "The place of those stages beside the stage for the include lists.",
+    "The place of those stages relative to the stage for the include lists.",
 )
 .one_of(&["internal_first", "user_first", "user_only"])
 .or("internal_first");

@@ -67,7 +67,7 @@ async fn a_gap_in_the_log_stops_the_task() {
     let trusting = database.worker(&[("offset.mismatch.strategy", "trust_greater_lsn")]);
     trusting.state.lock().offset = Some(json!({"lsn": 1}));
     trusting.drain().await;
-    assert_says(&trusting.status().to_string(), &["goes on at the slot"]);
+    assert_says(&trusting.status().to_string(), &["continues at the slot"]);
     database.run("drop publication dbz_publication").await;
     assert_says(&trusting.failure().await, &["the publication dbz_publication does not exist"]);
     assert!(strict.take_values().is_empty());

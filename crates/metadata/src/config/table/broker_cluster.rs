@@ -34,7 +34,7 @@ configs! {
     Int "controller.quorum.fetch.max.bytes" = "1048576", AtLeast(1), Low, ReadOnly, Inapplicable:
         "Kafka's controllers fetch the metadata log; Headwater's leader sends it.";
     Int "controller.quorum.fetch.snapshot.max.bytes" = "1048576", AtLeast(1), Low, ReadOnly, Inapplicable:
-        "Limits Kafka's FetchSnapshot; Headwater sends snapshots by gRPC, in pieces of 256 KiB.";
+        "Limits Kafka's FetchSnapshot; Headwater sends snapshots by gRPC, in chunks of 256 KiB.";
     Int "controller.quorum.fetch.timeout.ms" = "2000", AtLeast(0), High, ReadOnly, Works:
         "A voter that hears no leader stands for election after half of this time to all of it.";
     Int "controller.quorum.request.timeout.ms" = "2000", AtLeast(0), Medium, ReadOnly, Works:
@@ -55,7 +55,7 @@ configs! {
         Low, ReadOnly, Inapplicable, internal:
         "For Kafka's own tests.";
     String "metadata.log.dir" = null, Any, High, ReadOnly, Works:
-        "The folder of the metadata log; the first of `log.dirs` where not set.";
+        "The directory of the metadata log; the first of `log.dirs` where not set.";
     Long "metadata.log.max.record.bytes.between.snapshots" = "20971520", AtLeast(1),
         High, ReadOnly, Works:
         "Write a snapshot of the metadata after this much.";

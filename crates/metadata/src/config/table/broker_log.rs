@@ -19,7 +19,7 @@ configs! {
     Int "compression.zstd.level" = "3", Between(-131072, 22), Medium, ClusterWide, Works:
         "Default of the topic config.";
     List "cordoned.log.dirs" = "", Any, Medium, PerBroker, Works:
-        "Log folders that get no new partitions, or `*` for all.";
+        "Log directories that get no new partitions, or `*` for all.";
     Boolean "delete.topic.enable" = "true", Any, High, ReadOnly, Works:
         "Whether topics can be deleted.";
     Long "log.cleaner.backoff.ms" = "15000", AtLeast(0), Medium, ClusterWide, Works:
@@ -50,13 +50,13 @@ configs! {
         Medium, ClusterWide, Works:
         "Default of `cleanup.policy`.";
     Long "log.dir.failure.timeout.ms" = "30000", AtLeast(1), Low, ReadOnly, Works:
-        "A broker in a cluster stops if it cannot tell the controller of a failed folder for this \
+        "A broker in a cluster stops if it cannot tell the controller of a failed directory for this \
          long. For a disk that does not answer, see `disk.hang.timeout.ms`.";
     List "log.dirs" = null, NonEmptyList, High, ReadOnly, Works:
-        "The folders for the data, separated by commas; `./headwater-data` where neither this nor \
+        "The directories for the data, separated by commas; `./headwater-data` where neither this nor \
          `log.dir` is set.";
     List "log.dir" = "./headwater-data", NonEmptyList, High, ReadOnly, Works:
-        "One folder for the data, where `log.dirs` is not set.";
+        "One directory for the data, where `log.dirs` is not set.";
     Long "log.flush.interval.messages" = "9223372036854775807", AtLeast(1),
         High, ClusterWide, Works:
         "Default of `flush.messages`.";

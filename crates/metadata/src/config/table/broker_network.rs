@@ -64,7 +64,7 @@ configs! {
         "The wait for a connection to another node does not grow.";
     Long "socket.connection.setup.timeout.ms" = "10000", Any, Medium, ReadOnly, Works:
         "How long a node waits for a connection to one address of another node; 2 s if this is not \
-         set. A name lookup that takes longer goes on, and serves the next attempt.";
+         set. A name lookup that takes longer continues, and serves the next attempt.";
     Int "socket.listen.backlog.size" = "50", AtLeast(1), Medium, ReadOnly, Works:
         "Connections that may wait to be accepted; 1024 where this is not set.";
     Int "socket.receive.buffer.bytes" = "102400", Any, High, ReadOnly, Works:

@@ -6,7 +6,7 @@ configs! {
     ROWS =
     String "cluster.id" = null, Any, Low, ReadOnly, Works, own:
         "The id that a new cluster gets, e.g. one of `kafka-storage random-uuid`; a random one where \
-         not set. A node with empty folders joins no cluster with another id. A cluster that exists \
+         not set. A node with empty directories joins no cluster with another id. A cluster that exists \
          keeps its own.";
     Int "disk.hang.timeout.ms" = "5000", Between(3000, 3600000), Low, ReadOnly, Works, own:
         "A disk hangs if a small test write takes this long, or another sync twice as long. Its node \
@@ -21,9 +21,9 @@ configs! {
          `header` checks lengths, checksum and header: it costs less CPU, but stores batches that \
          no consumer can read if a producer sends them. Topics may differ.";
     Boolean "log.dirs.create.enable" = "true", Any, Medium, ReadOnly, Works, own:
-        "Whether a start may begin a new log folder where one is missing or empty. Set it to false \
+        "Whether a start may begin a new log directory where one is missing or empty. Set it to false \
          once a broker has data: then a start fails if a disk is not mounted, instead of beginning \
-         an empty cluster on the mount point. `headwater log format` makes a new folder.";
+         an empty cluster on the mount point. `headwater log format` makes a new directory.";
     Int "log.segment.bytes.min" = "1048576", Between(14, 1048576), Low, ReadOnly, Works, own:
         "The smallest `segment.bytes` that a topic may be given. Apache Kafka 4 allows nothing \
          below 1 MiB; with less, tests that want many small segments can have them.";

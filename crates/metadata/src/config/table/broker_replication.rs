@@ -5,7 +5,7 @@ use crate::config::spec::Check::*;
 configs! {
     ROWS =
     Int "alter.log.dirs.replication.quota.window.num" = "11", AtLeast(1), Low, ReadOnly, Inapplicable:
-        "Samples over which moves between folders are throttled; Headwater keeps none.";
+        "Samples over which moves between directories are throttled; Headwater keeps none.";
     Int "alter.log.dirs.replication.quota.window.size.seconds" = "1", AtLeast(1),
         Low, ReadOnly, Inapplicable:
         "Length of such a sample.";
@@ -26,12 +26,12 @@ configs! {
         "Default of the topic config; one number for the whole cluster. A cluster of three or more \
          nodes begins with 2 unless it is set.";
     Int "num.replica.alter.log.dirs.threads" = null, Any, High, ReadOnly, Inapplicable:
-        "Threads for moves between folders; Headwater's few I/O threads do them.";
+        "Threads for moves between directories; Headwater's few I/O threads do them.";
     Int "num.replica.fetchers" = "1", AtLeast(1), High, ClusterWide, Inapplicable:
         "Threads that fetch from a leader; Headwater has one for each leader.";
     Long "replica.alter.log.dirs.io.max.bytes.per.second" = null, AtLeast(0),
         Medium, ClusterWide, Works, internal:
-        "Bytes a second that moves between folders take.";
+        "Bytes a second that moves between directories take.";
     Int "replica.fetch.backoff.ms" = "1000", AtLeast(0), Medium, ReadOnly, Works:
         "The longest pause after a failed fetch from a leader. Pauses begin at 20 ms and double.";
     Int "replica.fetch.max.bytes" = "1048576", AtLeast(0), Medium, ReadOnly, Works:

@@ -94,7 +94,7 @@ static TABLE: LazyLock<ConfigTable> = LazyLock::new(|| ConfigTable {
 pub(super) const BROKER_AREAS: &[(&str, &[ConfigSpec])] = &[
     ("Headwater's own", broker_own::ROWS),
     ("Listeners, connections, requests", broker_network::ROWS),
-    ("Folders, segments, retention", broker_log::ROWS),
+    ("Directories, segments, retention", broker_log::ROWS),
     ("Identity, controllers, metadata", broker_cluster::ROWS),
     ("Replication", broker_replication::ROWS),
     ("Groups", broker_group::ROWS),

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 /// Where to.
 #[derive(Debug, Args)]
 pub struct Manual {
-    /// The folder, e.g. /usr/local/share/man/man1; it is made where it is missing
+    /// The directory, e.g. /usr/local/share/man/man1; it is made where it is missing
     folder: PathBuf,
 }
 
@@ -15,7 +15,7 @@ impl Manual {
     /// Writes a page for the program and one for each of its commands, as `headwater-topic-create.1`.
     ///
     /// # Errors
-    /// The folder cannot be written.
+    /// The directory cannot be written.
     pub fn run(self, shape: clap::Command) -> Result<(), Failures> {
         let written = std::fs::create_dir_all(&self.folder)
             .and_then(|()| clap_mangen::generate_to(shape, &self.folder));

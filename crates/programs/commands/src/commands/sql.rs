@@ -85,7 +85,7 @@ impl From<ShellError> for Failures {
             ShellError::Login(_) => Failure::failed(text)
                 .with_remedy(SQL.login_remedy()),
             ShellError::Unreachable { error, .. } => Failure::unreachable(text).with_remedy(match error.kind() {
-                ErrorKind::InvalidData => "use a name that the server's certificate has, and give its authority: -X security.protocol=SSL -X ssl.ca.location=FILE",
+                ErrorKind::InvalidData => "use a name that the server's certificate has, and give its CA certificate: -X security.protocol=SSL -X ssl.ca.location=FILE",
                 ErrorKind::TimedOut => "the statement may still run; --timeout gives it more time",
                 _ => "start `headwater-platform`, or name the server: headwater sql HOST:PORT",
             }),

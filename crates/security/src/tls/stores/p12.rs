@@ -32,7 +32,7 @@ fn fault(error: Error) -> Fault {
             "the store's password does not open all its entries; give them the same password".into()
         }
         Error::UnsupportedEncryptionScheme | Error::UnsupportedMacAlgorithm => {
-            "the store uses an unknown cipher; write it anew with `keytool -importkeystore`".into()
+            "the store uses an unknown cipher; convert it with `keytool -importkeystore`".into()
         }
         _ => Fault::Damaged,
     }

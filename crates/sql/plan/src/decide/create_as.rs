@@ -123,7 +123,7 @@ impl Planner<'_> {
         let keys = selected.take_keys(&cx, select.query)?;
         let values = selected.project(&cx)?.columns;
         if values.is_empty() {
-            return Err(SqlError::new("the result needs a column beside its key"));
+            return Err(SqlError::new("the result needs a column besides its key"));
         }
         let named = properties.format(Part::Key)?;
         let mut key_format = selected.relation.key_format.for_sink(named);

@@ -20,7 +20,7 @@ fn a_query_is_checked_before_it_starts() {
         ),
         (&stream("t.* FROM trips"), "no stream or table named T"),
         (&stream("km FROM trips"), "add TRIPS.RIDER after SELECT"),
-        (&stream("rider FROM trips"), "a column beside its key"),
+        (&stream("rider FROM trips"), "a column besides its key"),
         (&stream("rider, rider AS again FROM trips"), "AS_VALUE"),
         (&stream("*, km FROM trips"), "two columns have the name KM"),
         (&stream("rider, rowtime FROM trips"), "reserved"),

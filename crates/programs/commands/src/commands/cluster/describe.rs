@@ -24,7 +24,7 @@ pub struct Describe {
     #[arg(long)]
     fenced: bool,
 
-    /// Also show the brokers' log folders and their free space
+    /// Also show the brokers' log directories and their free space
     #[arg(long)]
     log_dirs: bool,
 }

@@ -17,7 +17,7 @@ const SUBJECTS_SHOWN_MAX: usize = 8;
 /// Judges the cluster.
 #[derive(Debug, Args)]
 pub struct Health {
-    /// Judge only whether the cluster can go on without this node
+    /// Judge only whether the cluster stays available without this node
     #[arg(long, value_name = "NODE")]
     before_stop: Option<i32>,
 

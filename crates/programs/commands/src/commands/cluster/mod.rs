@@ -15,9 +15,9 @@ use clap::Subcommand;
 pub enum Command {
     /// Describe the cluster: its id, brokers and features
     Describe(describe::Describe),
-    /// Say what is wrong, or whether a node may be stopped; exit with 1 if the answer is bad
+    /// Check the cluster's health, or whether a node may be stopped; the exit code is 1 if not
     Health(health::Health),
-    /// Move all replicas away from a broker, and keep new ones from it
+    /// Move all replicas away from a broker, and cordon it
     Drain(drain::Drain),
     /// Remove a drained and stopped node from the brokers and the voters
     Remove(remove::Remove),

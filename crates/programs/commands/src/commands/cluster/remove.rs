@@ -30,7 +30,7 @@ impl Remove {
                 (true, true) => "voter and broker",
                 (true, false) => "voter",
                 (false, _) if report.keeps_voting => {
-                    "broker; its controller runs and goes on voting"
+                    "broker; its controller is running and still votes"
                 }
                 (false, _) => "broker",
             };

@@ -53,7 +53,7 @@ pub struct Offsets {
     /// The connector
     name: String,
 
-    /// Remove all offsets, so that the connector begins anew
+    /// Remove all offsets, so that the connector starts from the beginning
     #[arg(long, group = "change")]
     reset: bool,
 

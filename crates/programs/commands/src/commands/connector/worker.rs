@@ -104,7 +104,7 @@ impl<'a> Worker<'a> {
     fn unreachable(&self, error: &io::Error) -> Failure {
         let remedy = match error.kind() {
             io::ErrorKind::InvalidData => {
-                "use a name that the worker's certificate has, and give its authority: -X security.protocol=SSL -X ssl.ca.location=FILE"
+                "use a name that the worker's certificate has, and give its CA certificate: -X security.protocol=SSL -X ssl.ca.location=FILE"
             }
             _ => "start the worker, or name it with --connect",
         };

@@ -23,7 +23,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(100);
 const RESTART_AFTER: Duration = Duration::from_secs(5);
 
 /// Runs several brokers on this machine, each a process of its own, until Ctrl-C. A broker that ends before
-/// that starts again after 5 seconds: kill one, and see how the others go on.
+/// that starts again after 5 seconds: kill one, and see how the others take over.
 #[derive(Debug, Args)]
 pub struct Cluster {
     /// Brokers to run
@@ -36,7 +36,7 @@ pub struct Cluster {
           value_parser = clap::value_parser!(u16).range(1..=60000))]
     port: u16,
 
-    /// Folder for the brokers' data and logs; the next start finds it as it was
+    /// Directory for the brokers' data and logs; the next start finds it as it was
     #[arg(long, value_name = "FOLDER", default_value = "headwater-cluster")]
     folder: PathBuf,
 
@@ -93,8 +93,11 @@ impl Cluster {
                 .with_remedy("start that number with --brokers, or name another --folder"));
         }
         if !self.secure && Secure::folder_in(&self.folder).exists() {
-            return Err(Failure::failed(format!("{} has a closed cluster", self.folder.display()))
-                .with_remedy("add --secure, or name another --folder"));
+            return Err(Failure::failed(format!(
+                "{} has a secured cluster",
+                self.folder.display()
+            ))
+            .with_remedy("add --secure, or name another --folder"));
         }
         let mut ports = places.iter().flat_map(Place::ports);
         match ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_err()) {

@@ -65,7 +65,7 @@ impl Member {
         secure: Option<&Secure>,
     ) -> Result<Self, Failure> {
         let cannot_write = |error| {
-            Failure::failed(format!("the folder {} cannot be used: {error}", folder.display()))
+            Failure::failed(format!("the directory {} cannot be used: {error}", folder.display()))
                 .with_remedy("name another one with --folder")
         };
         create_dir_all(folder).map_err(cannot_write)?;

@@ -195,5 +195,5 @@ fn write(path: &Path, text: &str) -> Result<(), Failure> {
 
 fn unusable(path: &Path, error: io::Error) -> Failure {
     Failure::failed(format!("{} cannot be written: {error}", path.display()))
-        .with_remedy("name another folder with --folder")
+        .with_remedy("name another directory with --folder")
 }

@@ -78,7 +78,7 @@ groups:
           kafka_log_logmanager_offlinelogdirectorycount{job="${JOB}"} > 0
         labels: { severity: critical }
         annotations:
-          summary: "Broker {{ $labels.instance }} has lost {{ $value }} log folders"
+          summary: "Broker {{ $labels.instance }} has lost {{ $value }} log directories"
           description: "A write or a sync has failed there. The broker's log says which; mend the disk, then restart the broker."
 
       - alert: HeadwaterLogFolderFillsUp

@@ -46,7 +46,7 @@ const ROWS: &[Row] = &[
                 ],
             },
             Panel {
-                title: "Room left in the log folders",
+                title: "Room left in the log directories",
                 unit: "percentunit",
                 lines: &[(
                     "headwater_log_dir_usable_bytes{$SCRAPED} / headwater_log_dir_total_bytes{$SCRAPED}",

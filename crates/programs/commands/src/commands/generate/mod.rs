@@ -13,7 +13,7 @@ use std::io::Write;
 pub enum Command {
     /// A dashboard to import into Grafana, with Prometheus behind it
     Grafana(Scraped),
-    /// Rules by which Prometheus gives the alarm
+    /// Alerting rules for Prometheus
     Alerts(Scraped),
 }
 

@@ -11,24 +11,24 @@ use headwater_offline::adopt::{self, OpenTransaction, Options, Partition, Report
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-/// Takes partitions into a broker's log folder.
+/// Takes partitions into a broker's log directory.
 ///
-/// SOURCE is a partition's folder, several of one topic, or a whole log folder that Apache Kafka
-/// wrote (also one that crashed), or a partition that was moved aside. The folders are copied; the
+/// SOURCE is a partition's directory, several of one topic, or a whole log directory that Apache Kafka
+/// wrote (also one that crashed), or a partition that was moved aside. The directories are copied; the
 /// topic keeps its id. Without --execute it only says what it would do. The broker must be stopped.
 /// In a cluster the other nodes must run, and the topic gets a new id and one replica.
 /// If their controller listener has TLS or SASL, --command-config gives the settings for it.
 #[derive(Debug, Args)]
 pub struct Adopt {
-    /// Folders of partitions, or log folders
+    /// Directories of partitions, or log directories
     #[arg(required = true, value_name = "SOURCE")]
     sources: Vec<PathBuf>,
 
-    /// The broker's log folder that they go into
+    /// The broker's log directory that they go into
     #[arg(long, value_name = "DIR")]
     data: PathBuf,
 
-    /// The log folder that holds the metadata, where it is another one (metadata.log.dir)
+    /// The log directory that holds the metadata, where it is another one (metadata.log.dir)
     #[arg(long, value_name = "DIR")]
     metadata_dir: Option<PathBuf>,
 
@@ -36,7 +36,7 @@ pub struct Adopt {
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
 
-    /// A config for the topics, which their folders do not hold; may be given several times
+    /// A config for the topics, which their directories do not hold; may be given several times
     #[arg(long, short, value_name = "NAME=VALUE", value_parser = parse_pair)]
     config: Vec<(String, String)>,
 
@@ -92,7 +92,7 @@ fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
         let new = if report.has_other_brokers {
             " (a new one, so that other brokers keep their copies)"
         } else if topic.new_id {
-            " (a new one: the folders name none, or a deleted topic)"
+            " (a new one: the directories name none, or a deleted topic)"
         } else {
             ""
         };
@@ -146,7 +146,7 @@ fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
     } else if !report.is_refused() && report.error.is_none() {
         writeln!(
             out,
-            "Configs are not in the folders: unless --config says otherwise the defaults hold, \
+            "Configs are not in the directories: unless --config says otherwise the defaults hold, \
              retention.ms among them.\nnothing was done; --execute does it"
         )
     } else {

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 /// Shows what is in log files.
 #[derive(Debug, Args)]
 pub struct Dump {
-    /// Segments and indexes, or folders of partitions
+    /// Segments and indexes, or directories of partitions
     #[arg(required = true, value_name = "FILE|FOLDER")]
     paths: Vec<PathBuf>,
 
@@ -24,7 +24,7 @@ pub struct Dump {
     #[arg(long, short)]
     records: bool,
 
-    /// Of a folder, also the indexes (and whether they fit), snapshots and checkpoints
+    /// Of a directory, also the indexes (and whether they fit), snapshots and checkpoints
     #[arg(long, short)]
     all: bool,
 

@@ -66,7 +66,7 @@ pub fn expand(path: &Path, all: bool) -> Result<Vec<(PathBuf, Kind)>, String> {
     files.sort_by(|(one, _), (other, _)| one.cmp(other));
     if files.is_empty() {
         let path = path.display();
-        return Err(format!("{path}: no log file is in it; name the folder of a partition"));
+        return Err(format!("{path}: no log file is in it; name the directory of a partition"));
     }
     Ok(files)
 }

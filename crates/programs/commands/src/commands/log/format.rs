@@ -9,16 +9,16 @@ use headwater_types::{BrokerId, DirectoryId};
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-/// Makes an empty folder a broker's log folder.
+/// Makes an empty directory a broker's log directory.
 ///
 /// A broker does that by itself at its first start, unless log.dirs.create.enable is false.
 #[derive(Debug, Args)]
 pub struct FormatFolder {
-    /// The folder, empty or missing
+    /// The directory, empty or missing
     #[arg(value_name = "DIR")]
     folder: PathBuf,
 
-    /// The broker's node.id; by default the one that the folder names, else 1
+    /// The broker's node.id; by default the one that the directory names, else 1
     #[arg(long, value_name = "ID", value_parser = clap::value_parser!(i32).range(0..))]
     node_id: Option<i32>,
 
@@ -27,7 +27,7 @@ pub struct FormatFolder {
     #[arg(long, value_name = "USER")]
     add_scram: Vec<String>,
 
-    /// Take the place of a log folder that is lost: its partitions start empty
+    /// Take the place of a log directory that is lost: its partitions start empty
     #[arg(long, value_name = "ID")]
     directory_id: Option<DirectoryId>,
 }
@@ -47,14 +47,17 @@ impl FormatFolder {
             // The folder is formatted even if nobody reads this.
             let _ = writeln!(
                 io::stderr(),
-                "headwater: only a broker with node.id={} can use this folder; for another one, repeat the command \
+                "headwater: only a broker with node.id={} can use this directory; for another one, repeat the command \
                  with --node-id",
                 report.node_id
             );
         }
         print(format, &report, |report, out| {
             let Report { folder, node_id, directory_id, .. } = report;
-            writeln!(out, "{folder} is a log folder of node {node_id}, directory.id={directory_id}")
+            writeln!(
+                out,
+                "{folder} is a log directory of node {node_id}, directory.id={directory_id}"
+            )
         })
     }
 }

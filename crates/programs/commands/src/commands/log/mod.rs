@@ -25,19 +25,19 @@ use clap::Subcommand;
 /// What to do with log files.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Show what is in log files, and whether it is sound
+    /// Print the batches and records of log segments, and show any damage
     Dump(dump::Dump),
-    /// Prove that logs are what they should be; changes nothing
+    /// Check logs for corruption; changes nothing
     Verify(verify::Verify),
-    /// Take damage out of logs and rebuild their indexes
+    /// Remove corrupt data from logs and rebuild their indexes
     Repair(repair::Repair),
-    /// Do what an unclean start would do, without a broker
+    /// Run crash recovery without a broker
     Recover(recover::Recover),
-    /// Make an empty folder a broker's log folder
+    /// Make an empty directory a broker's log directory
     Format(format::FormatFolder),
-    /// Have a running broker compact a topic now
+    /// Make a running broker compact a topic now
     Compact(compact::Compact),
-    /// Take partitions into a broker's log folder that Apache Kafka wrote, or that were moved aside
+    /// Import partitions that Apache Kafka wrote, or that were moved aside, into a broker's log directory
     Adopt(adopt::Adopt),
 }
 

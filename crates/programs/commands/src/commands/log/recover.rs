@@ -11,12 +11,12 @@ use std::path::PathBuf;
 
 /// Does what an unclean start would do, without a broker.
 ///
-/// Torn tails are cut, indexes, snapshots and epochs are rebuilt, and the folder is left as by a
+/// Torn tails are cut, indexes, snapshots and epochs are rebuilt, and the directory is left as by a
 /// clean stop: Apache Kafka's tools read it, and the next start has nothing to recover. The broker
 /// must be stopped.
 #[derive(Debug, Args)]
 pub struct Recover {
-    /// A broker's log folder
+    /// A broker's log directory
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
 }

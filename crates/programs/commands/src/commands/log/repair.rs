@@ -9,13 +9,13 @@ use headwater_offline::repair::{self, Options, Report};
 use std::io::{self, Write};
 use std::path::PathBuf;
 
-/// Takes damage out of logs and makes anew what can be told from them.
+/// Removes corrupt data from logs, and rebuilds the files that are derived from them.
 ///
-/// Without --execute it only says what it would do. Damaged bytes are kept beside their segment as
+/// Without --execute it only says what it would do. Damaged bytes are kept next to their segment as
 /// SEGMENT.log.damaged-POSITION; a batch that is whole is never lost. The broker must be stopped.
 #[derive(Debug, Args)]
 pub struct Repair {
-    /// Log folders, or folders of partitions
+    /// Log directories, or directories of partitions
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
 
@@ -42,7 +42,7 @@ impl Repair {
         let nothing_done = report.partitions.is_empty() && !failures.is_empty();
         if left > 0 {
             failures.push(Failure::failed(format!(
-                "{} cannot be mended here",
+                "{} cannot be repaired here",
                 counted(left, "finding")
             )));
         }
@@ -62,7 +62,7 @@ fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
             writeln!(out, "  {}", printable(step))?;
         }
         for left in &row.left {
-            writeln!(out, "  cannot be mended here: {}", printable(left))?;
+            writeln!(out, "  cannot be repaired here: {}", printable(left))?;
         }
         steps += row.steps.len();
     }

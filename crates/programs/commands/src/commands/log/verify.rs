@@ -17,16 +17,16 @@ const DAMAGE: u8 = 2;
 /// Exit code where something could not be checked.
 const UNKNOWN: u8 = 3;
 
-/// Proves that logs are what they should be.
+/// Checks logs for corruption.
 ///
-/// Reads every batch and compares what is beside the batches with them. Works while the broker runs
+/// Reads every batch and compares the indexes and snapshots with them. Works while the broker runs
 /// and changes nothing.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Exit codes: 0 nothing is wrong, 1 the findings cost no record, 2 damage, 3 something could not be checked."
 )]
 pub struct Verify {
-    /// Log folders, folders of partitions, or single segments
+    /// Log directories, directories of partitions, or single segments
     #[arg(required = true, value_name = "PATH")]
     paths: Vec<PathBuf>,
 

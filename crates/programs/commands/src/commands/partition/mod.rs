@@ -18,7 +18,7 @@ pub enum Command {
     Reassign(reassign::Reassign),
     /// Give partitions their preferred leader, or any leader
     Elect(elect::Elect),
-    /// Show, set or remove the limit on the speed of running moves
+    /// Show, set or remove the replication throttle of running reassignments
     Throttle(throttle::Throttle),
 }
 

@@ -94,8 +94,8 @@ fn read_plan(path: &Path) -> Result<Targets, Failure> {
     for one in plan.partitions {
         let key = PartitionKey::new(one.topic, one.partition);
         if one.log_dirs.iter().any(|folder| folder != "any") {
-            let remedy = "kafka-reassign-partitions moves replicas between log folders";
-            return Err(wrong(&format!("{key} names a log folder")).with_remedy(remedy));
+            let remedy = "kafka-reassign-partitions moves replicas between log directories";
+            return Err(wrong(&format!("{key} names a log directory")).with_remedy(remedy));
         }
         if targets.insert(key.clone(), one.replicas.into_iter().map(BrokerId).collect()).is_some() {
             return Err(wrong(&format!("{key} is named twice")));

@@ -24,7 +24,7 @@ pub enum Command {
 pub enum Online {
     /// Show the leader, the voters and the observers, and how far each is
     Describe,
-    /// Let a controller vote that observes the quorum
+    /// Make an observing controller a voter
     Add(voters::Add),
     /// Make a voter an observer
     Remove(voters::Remove),

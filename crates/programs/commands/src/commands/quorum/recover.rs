@@ -14,10 +14,10 @@ const NAMED_MAX: usize = 20;
 /// Recovers a quorum.
 #[derive(Debug, Args)]
 pub struct Recover {
-    /// The survivor's log folder: the first of log.dirs
+    /// The survivor's log directory: the first of log.dirs
     folder: PathBuf,
 
-    /// Its metadata.log.dir, if that is another folder
+    /// Its metadata.log.dir, if that is another directory
     #[arg(long, value_name = "FOLDER")]
     metadata_dir: Option<PathBuf>,
 
@@ -90,7 +90,7 @@ fn write_plan(report: &Report, out: &mut dyn Write) -> io::Result<()> {
     )?;
     writeln!(
         out,
-        "- later changes of ACLs, users and tokens: revoked rights and passwords may work again"
+        "- later changes of ACLs, users and tokens: revoked permissions and passwords may work again"
     )?;
     writeln!(out, "- acknowledged records, if a replica has fallen out of sync since then")?;
     let elsewhere = &report.partitions_elsewhere;

@@ -28,7 +28,7 @@ enum Command {
     Get(show::Get),
     /// Make a file the next version of a subject, unless the subject has it
     Register(change::Register),
-    /// Ask whether a subject would take a file; the exit code is 1 if not
+    /// Check whether a file is compatible with a subject; the exit code is 1 if not
     Check(change::Check),
     /// Compare two versions, or a version and a file
     Diff(diff::Diff),

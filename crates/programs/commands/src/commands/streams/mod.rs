@@ -18,7 +18,7 @@ pub enum Command {
     Describe(describe::Describe),
     /// Delete a stopped application's group and internal topics; without --execute it only shows a plan
     Delete(reset::Delete),
-    /// Have a stopped application begin anew; without --execute it only shows a plan
+    /// Reset a stopped application; without --execute it only shows a plan
     Reset(reset::Reset),
 }
 
