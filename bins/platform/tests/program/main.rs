@@ -8,6 +8,8 @@ mod alerts;
 mod backup;
 mod connect;
 mod demo;
+#[cfg(target_os = "linux")]
+mod memory;
 mod node_file;
 mod old_data;
 mod packaging;

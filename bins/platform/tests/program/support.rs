@@ -96,6 +96,14 @@ impl Running {
         self.after("sql       listens on  http://")
     }
 
+    /// The most memory that the program has had so far.
+    #[cfg(target_os = "linux")]
+    pub fn peak_mib(&self) -> usize {
+        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
+        let line = status.lines().find(|it| it.starts_with("VmHWM")).unwrap();
+        line.split_whitespace().nth(1).unwrap().parse::<usize>().unwrap() / 1024
+    }
+
     /// Sends SIGTERM. Gives the exit code and all output.
     pub fn stop(mut self) -> (i32, String) {
         kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();

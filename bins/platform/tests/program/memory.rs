@@ -1,0 +1,152 @@
+//! Eight concurrent requests with the bodies that take the most memory for their size.
+
+use crate::support::*;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+/// The page is generated from the services' route tables, and a test keeps it current.
+const ROUTES: &str = include_str!("../../../../docs/reference/permissions.md");
+const SECTIONS: [(&str, &str); 5] = [
+    ("Schema registry", "registry"),
+    ("REST proxy", "rest"),
+    ("Connect", "connect"),
+    ("SQL routes", "sql"),
+    ("Console", "console"),
+];
+/// Their bodies hold records, so they estimate each value and not the whole body.
+const OF_RECORDS: [&str; 4] = [
+    "/topics/{topic}",
+    "/topics/{topic}/partitions/{partition}",
+    "/v3/clusters/{cluster}/topics/{topic}/records",
+    "/inserts-stream",
+];
+const CLIENTS: usize = 8;
+const PEAK_MIB_MAX: usize = 1024;
+
+struct Platform {
+    running: Running,
+    cluster: String,
+    _directory: TempDir,
+}
+
+impl Platform {
+    fn start() -> Platform {
+        let directory = TempDir::new().unwrap();
+        let running = Running::start(&mut program(&directory, &format!("{BROKER} --registry-listen 0")));
+        let mut platform = Platform { running, cluster: String::new(), _directory: directory };
+        let (_, clusters) = ask(&platform.address("rest"), "GET /v3/clusters", "", "");
+        let clusters: Value = serde_json::from_str(&clusters).unwrap();
+        platform.cluster = clusters["data"][0]["cluster_id"].as_str().unwrap().to_owned();
+        platform
+    }
+
+    fn address(&mut self, part: &str) -> String {
+        self.running.after(&format!("{part:<10}listens on  http://"))
+    }
+
+    /// Sends the request from all clients at once, and checks the peak.
+    fn flood(&mut self, part: &str, route: &str, body: &str) -> Vec<(u16, String)> {
+        let address = self.address(part);
+        let fill = |segment| match segment {
+            "{cluster}" => self.cluster.as_str(),
+            _ if segment.starts_with('{') => "1",
+            _ => segment,
+        };
+        let request = route.split('/').map(fill).collect::<Vec<&str>>().join("/");
+        let answers = std::thread::scope(|scope| {
+            let clients = [(); CLIENTS].map(|()| scope.spawn(|| ask(&address, &request, "", body)));
+            clients.map(|client| client.join().unwrap())
+        });
+        let peak = self.running.peak_mib();
+        assert!(peak < PEAK_MIB_MAX, "{route} has raised the peak to {peak} MiB");
+        answers.into()
+    }
+
+    /// Each service still answers, and its metrics count the rejections.
+    fn check_rejections(&mut self) {
+        for (_, part) in SECTIONS {
+            let (status, metrics) = ask(&self.address(part), "GET /metrics", "", "");
+            let name = format!(r#"rejections_total{{service="{part}",reason="too_large"}} "#);
+            assert_eq!(status, 200);
+            assert!(metrics.contains(&name) && !metrics.contains(&format!("{name}0")), "{metrics}");
+        }
+    }
+}
+
+/// An array of about so many bytes. Each five bytes become a map.
+fn objects(bytes: usize) -> String {
+    let item = format!("{}1{},", r#"{"":"#.repeat(30), "}".repeat(30));
+    format!("[{}1]", item.repeat(bytes / item.len()))
+}
+
+fn record(data: &str) -> String {
+    format!(r#"{{"value": {{"type": "JSONSCHEMA", "schema": "{{}}", "data": {data}}}}}"#)
+}
+
+#[test]
+fn each_route_rejects_a_body_that_needs_too_much_memory() {
+    let mut platform = Platform::start();
+    let body = format!(r#"{{"note": {}}}"#, objects(1_600_000));
+    for (title, part) in SECTIONS {
+        let section = ROUTES.split("\n## ").find(|it| it.lines().next() == Some(title)).unwrap();
+        let routes = section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
+        let routes: Vec<_> = routes.filter(|it| it.starts_with('P')).collect();
+        assert!(routes.len() > 4, "{title} has {routes:?}");
+        for route in routes {
+            let has_records = OF_RECORDS.iter().any(|path| route == format!("POST {path}"));
+            for (status, answer) in platform.flood(part, route, &body) {
+                let is_rejected = status == 413 && answer.contains("max.request.memory.size");
+                assert!(is_rejected || has_records, "{route}: {status} {answer}");
+            }
+        }
+    }
+    platform.check_rejections();
+}
+
+#[test]
+fn the_largest_bodies_take_turns_and_short_ones_do_not_multiply() {
+    let mut platform = Platform::start();
+    let stream = "CREATE STREAM s (a ARRAY<STRUCT<b INT>>) \
+                  WITH (kafka_topic='1', partitions=1, value_format='JSON');";
+    let created = ask(&platform.address("sql"), "POST /ksql", "", &json!({"ksql": stream}).to_string());
+    assert_eq!(created.0, 200, "{created:?}");
+    let produce = "POST /v3/clusters/{cluster}/topics/{topic}/records";
+
+    let properties = format!(r#"{{"a": {}}}"#, objects(1_000_000));
+    for (part, route, body, success) in [
+        (
+            "registry",
+            "PUT /config/a",
+            format!(r#"{{"compatibility": "FULL", "note": {}}}"#, objects(1_400_000)),
+            "FULL",
+        ),
+        ("rest", produce, record(&objects(1_000_000)), r#""error_code":200"#),
+        (
+            "sql",
+            "POST /ksql",
+            format!(r#"{{"ksql": "SHOW STREAMS;", "streamsProperties": {properties}}}"#),
+            r#""@type":"streams""#,
+        ),
+    ] {
+        let answers = platform.flood(part, route, &body);
+        let (served, others): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.1.contains(success));
+        assert!(!served.is_empty(), "{route}: {others:?}");
+        assert!(others.iter().all(|it| it.1.contains("Try again")), "{route}: {others:?}");
+    }
+
+    let config = json!({"connector.class": "FileStreamSink", "transforms": "a,".repeat(50_000)});
+    let schema = json!({"schemaType": "JSON", "schema": format!(r#"{{"const": {}}}"#, objects(1_900_000))});
+    let variables = format!("DEFINE v = '{}';", "x".repeat(1_000_000))
+        + &(0..400).map(|n| format!("DEFINE v{n} = '${{v}}';")).collect::<String>();
+    for (part, route, body) in [
+        ("connect", "PUT /connector-plugins/FileStreamSink/config/validate", config.to_string()),
+        ("registry", "POST /subjects/a/versions", schema.to_string()),
+        ("rest", produce, record(&format!("[{}1]", "{},".repeat(330_000)))),
+        ("sql", "POST /inserts-stream", format!(r#"{{"target": "s"}} {{"a": [{}{{}}]}}"#, "{},".repeat(700_000))),
+        ("sql", "POST /ksql", json!({"ksql": variables}).to_string()),
+    ] {
+        for (status, answer) in platform.flood(part, route, &body) {
+            assert!(answer.contains("max.request.memory.size"), "{route}: {status} {answer}");
+        }
+    }
+}
