@@ -10,7 +10,7 @@ const DEFAULTS_BYTES_MAX: usize = headwater_formats::limits::AVRO_OUTPUT_BYTES_M
 /// Any string may be a schema, a script or a condition, apart from those of a record without a schema.
 pub(crate) fn estimate(path: &str, body: &[u8]) -> (Tier, usize) {
     let shape = Shape::of(body);
-    if path != PRODUCE_PATH {
+    if !path.ends_with(PRODUCE_PATH) {
         return (Tier::High, shape.tree_with_strings());
     }
     // An escape may hide a letter of the format's name.

@@ -23,6 +23,8 @@ pub struct Shape {
     pub scalars: usize,
     /// The words and signs within all strings.
     pub tokens: usize,
+    /// An object without a colon is empty, and takes no memory of its own.
+    colons: usize,
 }
 
 impl Shape {
@@ -52,7 +54,8 @@ impl Shape {
                 b'{' => (shape.objects, depth) = (shape.objects + 1, depth + 1),
                 b'[' => (shape.arrays, depth) = (shape.arrays + 1, depth + 1),
                 b'}' | b']' => depth = depth.saturating_sub(1),
-                b',' | b':' => shape.separators += 1,
+                b',' => shape.separators += 1,
+                b':' => (shape.separators, shape.colons) = (shape.separators + 1, shape.colons + 1),
                 _ if depth == 0 => shape.scalars += usize::from(words.begins_token(byte)),
                 _ => {}
             }
@@ -78,7 +81,7 @@ impl Shape {
     fn weighed(&self, object: usize, separator: usize) -> usize {
         const ARRAY_WEIGHT: usize = 192;
         let parts = [
-            (self.objects, object),
+            (self.objects.min(self.colons), object),
             (self.arrays, ARRAY_WEIGHT),
             (self.separators, separator),
             (self.bytes, BYTE_WEIGHT),
@@ -129,6 +132,11 @@ mod tests {
     fn escapes_hide_neither_structure_nor_tokens() {
         assert_eq!(counts(r#"["\\", {}, "\"{"]"#), [1, 1, 2, 0, 3]);
         assert_eq!(counts(r#"["\u005b\u005b\na"]"#), [0, 1, 0, 0, 3]);
+    }
+
+    #[test]
+    fn an_empty_object_costs_no_more_than_a_number() {
+        assert_eq!(Shape::of(b"[{},{}]").tree(), Shape::of(b"[10,20]").tree());
     }
 
     #[test]

@@ -77,13 +77,16 @@ pub(crate) struct Writer {
     /// It gives the context of the schema's id.
     pub subject: String,
     pub definition: Definition,
+    /// The most memory that the defaults add to one object.
+    pub defaults_cost: usize,
     /// Whether the log has a warning about ignored members.
     has_warned: AtomicBool,
 }
 
 impl Writer {
     pub fn new(records: RecordWriter, subject: String, definition: Definition) -> Self {
-        Self { records, subject, definition, has_warned: AtomicBool::new(false) }
+        let defaults_cost = crate::memory::defaults_cost(&definition);
+        Self { records, subject, definition, defaults_cost, has_warned: AtomicBool::new(false) }
     }
 
     fn append(&self, json: &str, style: JsonStyle, out: &mut Vec<u8>) -> Outcome<()> {

@@ -38,6 +38,7 @@ mod lenient;
 mod limits;
 mod lookup;
 mod members;
+mod memory;
 mod refusal;
 mod routes;
 mod send;

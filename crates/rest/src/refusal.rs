@@ -48,7 +48,7 @@ pub(crate) struct Refusal {
 
 impl Refusal {
     pub fn new(error_code: u32, message: impl Display) -> Self {
-        let mut message = message.to_string();
+        let mut message = headwater_http::internal::shortened(message);
         if message.len() > MESSAGE_BYTES_MAX {
             let end = (0..=MESSAGE_BYTES_MAX).rfind(|at| message.is_char_boundary(*at));
             message.truncate(end.unwrap_or_default());

@@ -131,7 +131,8 @@ fn service(shared: &Arc<Shared>) -> Service {
     let counted = Arc::clone(shared);
     Service::new(SERVICE, router.with_state(Arc::clone(shared)))
         .guarded(shared.authorizer.clone(), ROUTES)
-        .in_pieces(|path| v3::has(path) && path.trim_end_matches('/').ends_with("/records"))
+        .in_pieces(v3::has_records)
+        .with_estimate(crate::memory::estimate)
         .errors(|status, text| Refusal::of_server(status, text).into_response())
         .metrics(move |out| out.push_str(&metrics(&counted)))
 }

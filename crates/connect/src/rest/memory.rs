@@ -13,10 +13,6 @@ struct Lists<'a> {
     transforms: Option<&'a RawValue>,
     #[serde(borrow)]
     predicates: Option<&'a RawValue>,
-}
-
-#[derive(Deserialize)]
-struct Wrapper<'a> {
     #[serde(borrow)]
     config: Option<&'a RawValue>,
 }
@@ -34,16 +30,12 @@ fn aliases(body: &[u8]) -> Option<usize> {
     if !body.starts_with('{') {
         return Some(0);
     }
-    let inner = serde_json::from_str::<Wrapper<'_>>(body).ok()?.config.map(RawValue::get);
-    let mut count = 0;
-    for config in inner.filter(|it| it.starts_with('{')).into_iter().chain([body]) {
-        let Lists { transforms, predicates } = serde_json::from_str(config).ok()?;
-        for list in transforms.into_iter().chain(predicates) {
-            // An escape may hide a comma.
-            count += list.get().split([',', '\\']).count();
-        }
-    }
-    Some(count)
+    let outer: Lists<'_> = serde_json::from_str(body).ok()?;
+    let inner = outer.config.map(RawValue::get).filter(|it| it.starts_with('{'));
+    let inner = inner.map(serde_json::from_str::<Lists<'_>>).transpose().ok()?;
+    let lists = inner.iter().chain([&outer]).flat_map(|it| [it.transforms, it.predicates]);
+    // An escape may hide a comma.
+    Some(lists.flatten().map(|list| list.get().split([',', '\\']).count()).sum())
 }
 
 #[cfg(test)]

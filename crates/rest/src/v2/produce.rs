@@ -114,9 +114,11 @@ pub(crate) async fn produce(call: Call) -> Outcome {
                 error.at(format_args!("records[{index}].{part}"))
             }
         };
-        let key = append(&call, keys.as_deref(), item.key, &mut bytes).map_err(at(Part::Key))?;
-        let value =
-            append(&call, values.as_deref(), item.value, &mut bytes).map_err(at(Part::Value))?;
+        let key =
+            append(&call, keys.as_deref(), item.key, &mut bytes).await.map_err(at(Part::Key))?;
+        let value = append(&call, values.as_deref(), item.value, &mut bytes)
+            .await
+            .map_err(at(Part::Value))?;
         spans.push((partition_of(item.partition), key, value));
     }
 
@@ -198,6 +200,7 @@ fn choice(format: Format, id: Option<i32>, text: Option<String>) -> Option<Choic
 
 async fn encoder(call: &Call, part: Part, choice: Option<Choice>) -> Outcome<Option<Arc<Encoder>>> {
     let Some(choice) = choice else { return Ok(None) };
+    let _memory = call.reserve_for_schema(&choice).await?;
     let encoder = call.caller.encoder(call.name("topic"), part, &choice, Renewal::WhenDue).await;
     encoder.map(Some).map_err(|mut error| {
         if call.shared.config.is_legacy && error.error_code == code::SERIALIZATION {
@@ -207,7 +210,7 @@ async fn encoder(call: &Call, part: Part, choice: Option<Choice>) -> Outcome<Opt
     })
 }
 
-fn append(
+async fn append(
     call: &Call,
     encoder: Option<&Encoder>,
     data: Option<&RawValue>,
@@ -215,10 +218,12 @@ fn append(
 ) -> Outcome<Option<Range<usize>>> {
     let Some((encoder, data)) = encoder.zip(data) else { return Ok(None) };
     let start = bytes.len();
+    let _memory = call.reserve_for_data(encoder, data).await?;
     encoder.append(&call.shared, data, bytes)?;
     if bytes.len() > ENCODED_BYTES_MAX {
         let message = format!("the records of one request may have {ENCODED_BYTES_MAX} bytes");
         return Err(Refusal::new(413, message));
     }
+    call.keep_encoded(data, bytes)?;
     Ok(Some(start..bytes.len()))
 }

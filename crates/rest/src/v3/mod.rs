@@ -18,3 +18,9 @@ const ALL: &str = "-";
 pub(crate) fn has(path: &str) -> bool {
     path.starts_with("/v3/")
 }
+
+/// Whether a `POST` to this path produces records.
+pub(crate) fn has_records(path: &str) -> bool {
+    let mut after_cluster = path.split('/').skip(4);
+    has(path) && after_cluster.next() == Some("topics") && after_cluster.nth(1) == Some("records")
+}

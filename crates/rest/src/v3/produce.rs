@@ -252,6 +252,7 @@ impl Half {
         let (choice, current) = match &mut self.last {
             Some(last) if last.0 == choice => last,
             last => {
+                let _memory = call.reserve_for_schema(&choice).await.map_err(|it| it.at(part))?;
                 self.may_be_old = choice.is_latest();
                 let encoder = call.caller.encoder(topic, part, &choice, Renewal::WhenDue).await;
                 last.insert((choice, encoder))
@@ -259,15 +260,20 @@ impl Half {
         };
         self.bytes.clear();
         if let Some(encoder) = current.as_ref().ok().filter(|_| self.may_be_old) {
+            let memory = call.reserve_for_data(encoder, data).await.map_err(|it| it.at(part))?;
             if encoder.append_exactly(&shared.config, data, &mut self.bytes).is_ok() {
+                call.keep_encoded(data, &mut self.bytes)?;
                 return Ok((Some((Arc::clone(encoder), self.bytes.len())), Some(&self.bytes)));
             }
+            drop(memory);
             // A client may register a version and use its new field at once.
             *current = call.caller.encoder(topic, part, choice, Renewal::Now).await;
             self.may_be_old = false;
         }
         let encoder = current.clone().map_err(|error| error.at(part))?;
+        let _memory = call.reserve_for_data(&encoder, data).await.map_err(|it| it.at(part))?;
         encoder.append(shared, data, &mut self.bytes).map_err(|error| error.at(part))?;
+        call.keep_encoded(data, &mut self.bytes)?;
         Ok((Some((encoder, self.bytes.len())), Some(&self.bytes)))
     }
 }

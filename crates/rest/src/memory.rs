@@ -1,0 +1,100 @@
+//! Estimates the memory of requests, schemas and values before they are parsed.
+//!
+//! A request to produce does not parse its values. It reserves for one value at a time, while it encodes that value.
+
+use crate::call::Call;
+use crate::encode::{Choice, Encoder};
+use crate::format::Format;
+use crate::limits::ITEMS_MAX;
+use crate::refusal::{Outcome, Refusal};
+use crate::v3;
+use axum::http::StatusCode;
+use headwater_http::internal::{Memory, Reservation, Shape, Tier, text_cost};
+use headwater_registry_client::Definition;
+use headwater_registry_client::formats::limits::AVRO_OUTPUT_BYTES_MAX;
+use serde_json::value::RawValue;
+
+/// The encoded records, and the strings and errors of the request.
+const BYTE_WEIGHT: usize = 3;
+/// A record or a header, with its delivery and its report.
+const ITEM_WEIGHT: usize = 512;
+/// The growth of a value that needs no reservation of its own.
+const FREE_GROWTH_BYTES: usize = 1 << 20;
+
+pub(crate) fn estimate(path: &str, body: &[u8]) -> (Tier, usize) {
+    let shape = Shape::of(body);
+    if !(path.starts_with("/topics/") || v3::has_records(path)) {
+        return (Tier::High, shape.tree());
+    }
+    let items = (shape.objects + shape.arrays + shape.scalars).min(ITEMS_MAX);
+    (Tier::High, shape.bytes.saturating_mul(BYTE_WEIGHT).saturating_add(items * ITEM_WEIGHT))
+}
+
+/// The most that the defaults of a schema add to one object.
+pub(crate) fn defaults_cost(definition: &Definition) -> usize {
+    let may_have_defaults =
+        definition.schema.contains("default") || !definition.references.is_empty();
+    if may_have_defaults { text_cost(&definition.schema) } else { 0 }
+}
+
+impl Call {
+    /// Waits for the memory to parse and register the schema that a request brings.
+    pub async fn reserve_for_schema(&self, choice: &Choice) -> Outcome<Reservation> {
+        self.reserve(Tier::Middle, choice.text.as_deref().map_or(0, text_cost)).await
+    }
+
+    /// Waits for the memory to encode a value. The caller must not call the registry while it holds the reservation.
+    pub async fn reserve_for_data(
+        &self,
+        encoder: &Encoder,
+        data: &RawValue,
+    ) -> Outcome<Reservation> {
+        let Some(writer) = &encoder.writer else { return Ok(Reservation::default()) };
+        let json = data.get().as_bytes();
+        if encoder.format == Format::JsonSchema {
+            self.check_fits_record(json)?;
+        }
+        let shape = Shape::of(json);
+        let parsed =
+            if encoder.format == Format::Avro { shape.compact_tree() } else { shape.tree() };
+        let defaults =
+            shape.objects.saturating_mul(writer.defaults_cost).min(AVRO_OUTPUT_BYTES_MAX);
+        self.reserve(Tier::Low, parsed.max(defaults)).await
+    }
+
+    /// Defaults can make records much larger than their JSON. The request then needs memory to keep them.
+    pub fn keep_encoded(&self, data: &RawValue, encoded: &mut Vec<u8>) -> Outcome<()> {
+        if encoded.len() <= data.get().len() + FREE_GROWTH_BYTES {
+            return Ok(());
+        }
+        let grown = self.memory()?.grow_to(encoded.len());
+        grown.inspect_err(|_| *encoded = Vec::new()).map_err(rejected)
+    }
+
+    /// A record in JSON keeps each sign of its value.
+    fn check_fits_record(&self, json: &[u8]) -> Outcome<()> {
+        let most = self.shared.config.producer.1.request_bytes_max;
+        let is_sign = |byte: &&u8| matches!(**byte, b'{' | b'}' | b'[' | b']' | b',' | b':' | b'"');
+        if json.len() <= most || json.iter().filter(is_sign).count() <= most {
+            return Ok(());
+        }
+        let message =
+            format!("the data cannot fit a record of {most} bytes (producer.max.request.size)");
+        Err(Refusal::new(413, message))
+    }
+
+    async fn reserve(&self, tier: Tier, bytes: usize) -> Outcome<Reservation> {
+        self.memory()?.reserve(tier, bytes).await.map_err(rejected)
+    }
+
+    fn memory(&self) -> Outcome<&Memory> {
+        self.head
+            .extensions
+            .get()
+            .ok_or_else(|| Refusal::new(500, "The request has no memory limit"))
+    }
+}
+
+fn rejected((status, message): (StatusCode, String)) -> Refusal {
+    Refusal::new(status.as_u16().into(), message)
+}
