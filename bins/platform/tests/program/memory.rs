@@ -20,6 +20,7 @@ const OF_RECORDS: [&str; 4] = [
     "/v3/clusters/{cluster}/topics/{topic}/records",
     "/inserts-stream",
 ];
+const SETTING: &str = "max.request.memory.size";
 const CLIENTS: usize = 8;
 const PEAK_MIB_MAX: usize = 1024;
 
@@ -30,9 +31,12 @@ struct Platform {
 }
 
 impl Platform {
-    fn start() -> Platform {
+    fn start(options: &str) -> Platform {
         let directory = TempDir::new().unwrap();
-        let running = Running::start(&mut program(&directory, &format!("{BROKER} --registry-listen 0")));
+        let running = Running::start(&mut program(
+            &directory,
+            &format!("{BROKER} --registry-listen 0 {options}"),
+        ));
         let mut platform = Platform { running, cluster: String::new(), _directory: directory };
         let (_, clusters) = ask(&platform.address("rest"), "GET /v3/clusters", "", "");
         let clusters: Value = serde_json::from_str(&clusters).unwrap();
@@ -85,7 +89,7 @@ fn record(data: &str) -> String {
 
 #[test]
 fn each_route_rejects_a_body_that_needs_too_much_memory() {
-    let mut platform = Platform::start();
+    let mut platform = Platform::start("");
     let body = format!(r#"{{"note": {}}}"#, objects(1_600_000));
     for (title, part) in SECTIONS {
         let section = ROUTES.split("\n## ").find(|it| it.lines().next() == Some(title)).unwrap();
@@ -95,7 +99,7 @@ fn each_route_rejects_a_body_that_needs_too_much_memory() {
         for route in routes {
             let has_records = OF_RECORDS.iter().any(|path| route == format!("POST {path}"));
             for (status, answer) in platform.flood(part, route, &body) {
-                let is_rejected = status == 413 && answer.contains("max.request.memory.size");
+                let is_rejected = status == 413 && answer.contains(SETTING);
                 assert!(is_rejected || has_records, "{route}: {status} {answer}");
             }
         }
@@ -105,10 +109,11 @@ fn each_route_rejects_a_body_that_needs_too_much_memory() {
 
 #[test]
 fn the_largest_bodies_take_turns_and_short_ones_do_not_multiply() {
-    let mut platform = Platform::start();
+    let mut platform = Platform::start("");
     let stream = "CREATE STREAM s (a ARRAY<STRUCT<b INT>>) \
                   WITH (kafka_topic='1', partitions=1, value_format='JSON');";
-    let created = ask(&platform.address("sql"), "POST /ksql", "", &json!({"ksql": stream}).to_string());
+    let created =
+        ask(&platform.address("sql"), "POST /ksql", "", &json!({"ksql": stream}).to_string());
     assert_eq!(created.0, 200, "{created:?}");
     let produce = "POST /v3/clusters/{cluster}/topics/{topic}/records";
 
@@ -129,24 +134,40 @@ fn the_largest_bodies_take_turns_and_short_ones_do_not_multiply() {
         ),
     ] {
         let answers = platform.flood(part, route, &body);
-        let (served, others): (Vec<_>, Vec<_>) = answers.iter().partition(|it| it.1.contains(success));
+        let (served, others): (Vec<_>, Vec<_>) =
+            answers.iter().partition(|it| it.1.contains(success));
         assert!(!served.is_empty(), "{route}: {others:?}");
         assert!(others.iter().all(|it| it.1.contains("Try again")), "{route}: {others:?}");
     }
 
     let config = json!({"connector.class": "FileStreamSink", "transforms": "a,".repeat(50_000)});
-    let schema = json!({"schemaType": "JSON", "schema": format!(r#"{{"const": {}}}"#, objects(1_900_000))});
-    let variables = format!("DEFINE v = '{}';", "x".repeat(1_000_000))
-        + &(0..400).map(|n| format!("DEFINE v{n} = '${{v}}';")).collect::<String>();
-    for (part, route, body) in [
-        ("connect", "PUT /connector-plugins/FileStreamSink/config/validate", config.to_string()),
-        ("registry", "POST /subjects/a/versions", schema.to_string()),
-        ("rest", produce, record(&format!("[{}1]", "{},".repeat(330_000)))),
-        ("sql", "POST /inserts-stream", format!(r#"{{"target": "s"}} {{"a": [{}{{}}]}}"#, "{},".repeat(700_000))),
-        ("sql", "POST /ksql", json!({"ksql": variables}).to_string()),
+    let schema =
+        json!({"schemaType": "JSON", "schema": format!(r#"{{"const": {}}}"#, objects(1_900_000))});
+    let rows = format!(r#"{{"target": "s"}} {{"a": [{}{{}}]}}"#, r#"{"b":1},"#.repeat(600_000));
+    let validate = "PUT /connector-plugins/FileStreamSink/config/validate";
+    for (part, route, body, setting) in [
+        ("connect", validate, config.to_string(), SETTING),
+        ("registry", "POST /subjects/a/versions", schema.to_string(), SETTING),
+        ("rest", produce, record(&objects(1_200_000)), "producer.max.request.size"),
+        ("sql", "POST /inserts-stream", rows, SETTING),
     ] {
         for (status, answer) in platform.flood(part, route, &body) {
-            assert!(answer.contains("max.request.memory.size"), "{route}: {status} {answer}");
+            assert!(answer.contains(setting), "{route}: {status} {answer}");
         }
+    }
+}
+
+#[test]
+fn a_request_that_grows_beyond_its_estimate_is_stopped() {
+    let mut platform = Platform::start(&format!("--sql-set {SETTING}=8388608"));
+    let copies: String = (0..100).map(|n| format!("DEFINE v{n} = '${{v}}';")).collect();
+    let variables = format!("DEFINE v = '{}'; {copies}", "x".repeat(100_000));
+    for script in [variables, "SHOW PROPERTIES;".repeat(5_000)] {
+        let body = json!({"ksql": script}).to_string();
+        let (status, answer) = ask(&platform.address("sql"), "POST /ksql", "", &body);
+        assert!(
+            status == 413 && answer.contains("statementText") && answer.contains(SETTING),
+            "{status}"
+        );
     }
 }
