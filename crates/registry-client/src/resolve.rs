@@ -118,8 +118,9 @@ impl RegistryClient {
             None => subject.to_owned(),
         };
         let schema = self.parse(&full_name, &definition).await?;
+        let weight = definition.schema.bytes().filter(u8::is_ascii_punctuation).count();
         let resolved = Resolved { subject: full_name, definition, schema };
-        Ok(self.0.schemas.keep(subject, id, resolved.into()))
+        Ok(self.0.schemas.keep_weighing(subject, id, resolved.into(), weight))
     }
 
     /// Also gives a subject that has the schema, if the registry tells one. The references count in its context.

@@ -12,7 +12,7 @@ use crate::limits::{
 use crate::refusal::{Outcome, Refusal, code};
 use crate::server::Shared;
 use headwater_http::Principal;
-use headwater_http::internal::{Operation, Resource};
+use headwater_http::internal::{Operation, Resource, text_cost};
 use headwater_registry_client::formats::framing::SchemaId;
 use headwater_registry_client::{
     Definition, Deleted, Part, RecordWriter, RegistryClient, RegistryError, Version,
@@ -39,7 +39,7 @@ pub(crate) struct Encoders(Mutex<(BTreeMap<Key, Cached>, usize)>);
 
 struct Cached {
     encoder: Arc<Encoder>,
-    /// The length of its schema and its subject.
+    /// The estimated memory of its schema and its subject.
     bytes: usize,
     /// The time of the next renewal.
     due: Instant,
@@ -75,8 +75,9 @@ impl Encoders {
         let choice = &key.3;
         let due =
             Instant::now() + if choice.is_latest() { LATEST_AGE_MAX } else { ENCODER_AGE_MAX };
-        let bytes = encoder.writer.as_ref().map_or(0, |writer| writer.definition.schema.len())
-            + choice.subject.as_ref().map_or(0, String::len);
+        let bytes =
+            encoder.writer.as_ref().map_or(0, |writer| text_cost(&writer.definition.schema))
+                + choice.subject.as_ref().map_or(0, String::len);
         let (all, all_bytes) = &mut *self.0.lock();
         *all_bytes -= all.remove(&key).map_or(0, |cached| cached.bytes);
         if all.len() >= ENCODERS_MAX || *all_bytes + bytes > ENCODER_BYTES_MAX {

@@ -20,9 +20,9 @@ pub(crate) const NAME_BYTES_MAX: usize = 249;
 /// The topics or partitions that one request gives to a consumer instance.
 pub(crate) const SOURCES_MAX: usize = 10_000;
 
-/// The cache of encoders is emptied beyond this count, or beyond this sum of their schemas' texts.
+/// The cache of encoders is emptied beyond this count, or beyond this estimate of their schemas' memory.
 pub(crate) const ENCODERS_MAX: usize = 1_000;
-pub(crate) const ENCODER_BYTES_MAX: usize = 4 << 20;
+pub(crate) const ENCODER_BYTES_MAX: usize = 192 << 20;
 /// After this time the proxy asks the registry again, because a subject may have been deleted.
 pub(crate) const ENCODER_AGE_MAX: Duration = Duration::from_secs(60);
 /// The same for a subject's latest schema. Data that does not fit it makes the proxy ask at once.
