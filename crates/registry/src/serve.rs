@@ -269,7 +269,7 @@ fn metrics(shared: &Shared) -> Page {
     let highest_id = store.highest_ids().map(|(_, id)| id).fold(0, i32::max);
     for (name, value, help) in [
         ("schemas", store.schemas_count() as u64, "Schemas with an id."),
-        ("subjects", store.subjects().count() as u64, "Subjects, the soft-deleted ones included."),
+        ("subjects", store.subjects_count() as u64, "Subjects, the soft-deleted ones included."),
         (
             "highest_id",
             highest_id.unsigned_abs().into(),

@@ -16,7 +16,7 @@ const PARSING_MAX: usize = 4;
 /// The skipped records that are logged one by one.
 const WARNINGS_MAX: u64 = 100;
 
-/// A request works on a snapshot, so a slow one holds no lock. A record that arrives meanwhile copies the indexes.
+/// A request works on a snapshot, so a slow one holds no lock. A snapshot shares the indexes with its successors.
 #[derive(Default)]
 pub(crate) struct Current(pub Arc<Store>);
 

@@ -62,7 +62,7 @@ impl Call<'_> {
     pub(super) fn delete_context(self, name: &str) -> Outcome {
         let scope = Subject::new(&context_named(name), "");
         let context = scope.context();
-        if self.store.subjects().any(|(subject, _)| scope.covers(subject)) {
+        if self.store.subjects_in(&scope).next().is_some() {
             return Err(Code::ContextNotEmpty
                 .because(format_args!("Context '{context}' still has subjects.")));
         }

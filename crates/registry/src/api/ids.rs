@@ -3,7 +3,7 @@
 use super::access::unreadable_schema;
 use super::{Call, Decision, Outcome, answer};
 use crate::error::{Code, Refusal};
-use crate::store::{Guid, Registered, Schema, Subject};
+use crate::store::{Guid, Holders, Registered, Schema, Subject};
 use serde::Serialize;
 use serde_json::json;
 use std::borrow::Cow;
@@ -21,7 +21,18 @@ struct SchemaJson<'a> {
 struct Found<'a> {
     context: String,
     registered: &'a Registered,
-    versions: &'a [(Subject, i32)],
+    versions: &'a Holders,
+}
+
+impl<'a> Found<'a> {
+    /// The versions of `subject` that have the schema.
+    fn held_by(
+        &self,
+        subject: &Subject,
+    ) -> impl DoubleEndedIterator<Item = &'a (Subject, i32)> + use<'a> {
+        let holders: &'a Holders = self.versions;
+        holders.range((subject.clone(), i32::MIN)..=(subject.clone(), i32::MAX))
+    }
 }
 
 fn not_found(name: &str) -> Refusal {
@@ -88,7 +99,7 @@ impl<'a> Call<'a> {
             Some(Found { context: subject.context().to_owned(), registered, versions })
         };
         let under = |subject: Subject| {
-            in_context(&subject).filter(|found| found.versions.iter().any(|(it, _)| *it == subject))
+            in_context(&subject).filter(|found| found.held_by(&subject).next().is_some())
         };
         let named = (!subject.name().is_empty()).then(|| self.namesakes(&subject).find_map(under));
         let named = named.flatten();
@@ -118,9 +129,7 @@ impl<'a> Call<'a> {
             self.store.version(subject, *number).is_some_and(|it| self.request.deleted().shows(it))
                 && self.describes(subject)
         };
-        let mut users: Vec<_> = self.with_id(id)?.versions.iter().filter(shown).collect();
-        users.sort();
-        Ok(users)
+        Ok(self.with_id(id)?.versions.iter().filter(shown).collect())
     }
 
     fn with_guid(self, text: &str) -> impl Iterator<Item = (&'a str, &'a Registered)> + use<'a> {

@@ -4,8 +4,7 @@ use super::candidate::{Body, Candidate, invalid};
 use super::{Call, Outcome, check_name, described, write};
 use crate::error::{Code, Refusal};
 use crate::store::{
-    DEFAULT_CONTEXT, Deleted, GLOBAL_CONTEXT, Guid, Key, Mode, Record, Schema, Subject,
-    VERSION_PROPERTY, Version,
+    Deleted, GLOBAL_CONTEXT, Guid, Key, Mode, Record, Schema, Subject, VERSION_PROPERTY, Version,
 };
 use serde::Serialize;
 use std::sync::Arc;
@@ -188,7 +187,7 @@ impl Call<'_> {
     ) -> Vec<Record> {
         let mut records = Vec::new();
         let context = subject.context();
-        if context != DEFAULT_CONTEXT && !self.store.contexts().any(|known| known == context) {
+        if !self.store.has_context(context) {
             records.push(Record::Context(context.to_owned()));
         }
         records.push(Record::Schema {

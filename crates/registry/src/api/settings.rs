@@ -100,7 +100,7 @@ impl Call<'_> {
             && !self.request.flag("force")
         {
             let is_known = |subject: &Subject| subject == scope || self.describes(subject);
-            let mut covered = self.store.subjects().filter(|(subject, _)| scope.covers(subject));
+            let mut covered = self.store.subjects_in(scope);
             if let Some((subject, _)) =
                 covered.find(|(_, versions)| versions.iter().any(|it| !it.deleted))
             {

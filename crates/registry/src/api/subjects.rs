@@ -54,9 +54,11 @@ impl<'a> Call<'a> {
             self.store.contexts().filter(|it| it.trim_start_matches('.').starts_with(prefix));
         let sees_all = self.allows(Operation::DescribeConfigs, Resource::Cluster);
         let is_visible = |context: &&str| {
+            let scope = Subject::new(context, "");
+            let mut subjects = self.store.subjects_in(&scope);
             sees_all
                 || *context == DEFAULT_CONTEXT
-                || self.store.subjects_in(context).any(|subject| self.describes(subject))
+                || subjects.any(|(subject, _)| self.describes(subject))
         };
         answer(self.request.page(listed.filter(is_visible))?)
     }

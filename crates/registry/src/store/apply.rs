@@ -1,6 +1,8 @@
 //! How a record changes the store. It accepts all that compaction leaves, and what other registries have written.
 
-use super::{Config, Context, Key, Record, Registered, Schema, Store, Subject, Uses, Version};
+use super::{
+    Config, Context, Holders, Key, Map, Record, Registered, Schema, Store, Subject, Uses, Version,
+};
 use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
@@ -21,14 +23,16 @@ impl Store {
     fn decode(&mut self, bytes: &[u8], value: Option<&[u8]>) -> serde_json::Result<Option<Record>> {
         let Some(key) = Key::decode(bytes)? else { return Ok(None) };
         if value.is_some() && key.encode().as_bytes() != bytes {
-            self.spellings.entry(key.clone()).or_default().insert(Bytes::copy_from_slice(bytes));
+            update(&mut self.spellings, key.clone(), |known| {
+                known.insert(Bytes::copy_from_slice(bytes));
+            });
         }
         let record = Record::decode(key.clone(), value);
         // Records may have been written with the id of a schema that this registry cannot read.
         if let (Err(_), Key::Schema(subject, _)) = (&record, key)
             && let Some(id) = value.and_then(Record::id_in)
         {
-            self.context(subject.context()).saw(id);
+            self.update_context(subject.context(), |context| context.saw(id));
         }
         record.map(Some)
     }
@@ -39,7 +43,7 @@ impl Store {
                 return self.put(subject, version, id, schema, deleted);
             }
             Record::Config(scope, config) => self.configure(scope, Some(*config)),
-            Record::Mode(scope, mode) => drop(self.modes.insert(scope, mode)),
+            Record::Mode(scope, mode) => self.modes.insert_mut(scope, mode),
             Record::DeleteSubject(subject, up_to) => {
                 let versions = self.subjects.get_mut(&subject).into_iter().flatten();
                 versions.for_each(|version| version.deleted |= version.number <= up_to);
@@ -49,16 +53,19 @@ impl Store {
                     self.remove(&subject, number);
                 }
             }
-            Record::Context(name) => self.context(&name).listed = true,
-            Record::HighestId(name, id) => {
-                let context = self.context(&name);
+            Record::Context(name) => self.update_context(&name, |context| context.listed = true),
+            Record::HighestId(name, id) => self.update_context(&name, |context| {
                 context.noted_id = id;
                 context.saw(id);
-            }
+            }),
             Record::Tombstone(Key::Schema(subject, number)) => self.remove(&subject, number),
             Record::Tombstone(Key::Config(scope)) => self.configure(scope, None),
-            Record::Tombstone(Key::Mode(scope)) => drop(self.modes.remove(&scope)),
-            Record::Tombstone(Key::Context(name)) => self.context(&name).listed = false,
+            Record::Tombstone(Key::Mode(scope)) => {
+                self.modes.remove_mut(&scope);
+            }
+            Record::Tombstone(Key::Context(name)) => {
+                self.update_context(&name, |context| context.listed = false);
+            }
             Record::Tombstone(Key::DeleteSubject(_) | Key::ClearSubject(_) | Key::HighestId(_)) => {
             }
         }
@@ -66,26 +73,28 @@ impl Store {
     }
 
     pub(crate) fn soft_deleted(&self, scope: &Subject) -> Vec<(Subject, i32)> {
-        let covered = self.subjects().filter(|(subject, _)| scope.covers(subject));
-        let each = covered.flat_map(|(subject, versions)| {
+        let each = self.subjects_in(scope).flat_map(|(subject, versions)| {
             versions.iter().filter(|it| it.deleted).map(|it| (subject.clone(), it.number))
         });
         each.collect()
     }
 
     fn configure(&mut self, scope: Subject, config: Option<Config>) {
-        if let Some(target) = self.configs.remove(&scope).and_then(|old| old.alias_target(&scope)) {
-            self.aliases.remove(&(target, scope.clone()));
+        if let Some(target) = self.configs.get(&scope).and_then(|old| old.alias_target(&scope)) {
+            self.aliases.remove_mut(&(target, scope.clone()));
         }
-        let Some(config) = config else { return };
+        let Some(config) = config else {
+            self.configs.remove_mut(&scope);
+            return;
+        };
         if let Some(target) = config.alias_target(&scope).filter(|_| !scope.name().is_empty()) {
-            self.aliases.insert((target, scope.clone()));
+            self.aliases.insert_mut((target, scope.clone()));
         }
-        self.configs.insert(scope, config);
+        self.configs.insert_mut(scope, config);
     }
 
-    fn context(&mut self, name: &str) -> &mut Context {
-        self.contexts.entry(name.to_owned()).or_default()
+    fn update_context<R>(&mut self, name: &str, change: impl FnOnce(&mut Context) -> R) -> R {
+        update(&mut self.contexts, name.to_owned(), change)
     }
 
     fn put(
@@ -106,61 +115,55 @@ impl Store {
         }
         // Records may have been written with the id of a version that is replaced, so its schema stays.
         let replaced = self.unlink(&subject, number).filter(|old| old.id != id);
-        let context = self.context(subject.context());
-        if let Some(old) = replaced.and_then(|old| context.by_id.get_mut(&old.id)) {
-            old.former_holders.insert(subject.clone());
-        }
-        context.saw(id);
-        context.listed = true;
-        let uses = context.by_id.entry(id).or_insert_with(|| {
-            let guid = schema.guid();
-            context.by_guid.insert((guid, id));
-            let registered = Registered { id, guid, schema, fingerprints: OnceLock::new() };
-            Uses {
-                registered: Arc::new(registered),
-                versions: Vec::with_capacity(1),
-                former_holders: BTreeSet::new(),
+        let registered = self.update_context(subject.context(), |context| {
+            if let Some(old) = replaced.and_then(|old| context.by_id.get_mut(&old.id)) {
+                old.former_holders.insert(subject.clone());
             }
+            context.link(id, schema, (subject.clone(), number))
         });
-        uses.versions.push((subject.clone(), number));
-        let version = Version { number, deleted, registered: uses.registered.clone() };
-        for reference in &version.registered.schema.references {
+        for reference in &registered.schema.references {
             let target = Subject::within(subject.context(), &reference.subject);
-            let referrers = self.referrers.entry(target).or_default();
-            referrers.insert((subject.clone(), number, reference.version));
+            update(&mut self.referrers, target, |referrers| {
+                referrers.insert_mut((subject.clone(), number, reference.version));
+            });
         }
-        let versions = self.subjects.entry(subject).or_insert_with(|| Vec::with_capacity(1));
-        versions.insert(versions.partition_point(|it| it.number < number), version);
+        update(&mut self.subjects, subject, |versions| {
+            // Most subjects have one version.
+            versions.reserve_exact(usize::from(versions.is_empty()));
+            let place = versions.partition_point(|it| it.number < number);
+            versions.insert(place, Version { number, deleted, registered });
+        });
         Ok(())
     }
 
     /// Removes a version, and its schema if no other version has it.
     fn remove(&mut self, subject: &Subject, number: i32) {
         let Some(registered) = self.unlink(subject, number) else { return };
-        let context = self.context(subject.context());
-        if context.by_id.get(&registered.id).is_some_and(|uses| uses.versions.is_empty()) {
-            context.by_id.remove(&registered.id);
-            context.by_guid.remove(&(registered.guid, registered.id));
-        }
+        self.update_context(subject.context(), |context| {
+            if context.by_id.get(&registered.id).is_some_and(|uses| uses.versions.is_empty()) {
+                context.by_id.remove_mut(&registered.id);
+                context.by_guid.remove_mut(&(registered.guid, registered.id));
+            }
+        });
     }
 
     fn unlink(&mut self, subject: &Subject, number: i32) -> Option<Arc<Registered>> {
+        let place = self.versions(subject).binary_search_by_key(&number, |it| it.number).ok()?;
         let versions = self.subjects.get_mut(subject)?;
-        let place = versions.binary_search_by_key(&number, |version| version.number).ok()?;
         let Version { registered, .. } = versions.remove(place);
         if versions.is_empty() {
-            self.subjects.remove(subject);
+            self.subjects.remove_mut(subject);
         }
         for reference in &registered.schema.references {
             let target = Subject::within(subject.context(), &reference.subject);
             let Some(referrers) = self.referrers.get_mut(&target) else { continue };
-            referrers.remove(&(subject.clone(), number, reference.version));
+            referrers.remove_mut(&(subject.clone(), number, reference.version));
             if referrers.is_empty() {
-                self.referrers.remove(&target);
+                self.referrers.remove_mut(&target);
             }
         }
-        let uses = self.context(subject.context()).by_id.get_mut(&registered.id)?;
-        uses.versions.retain(|(user, its)| (user, *its) != (subject, number));
+        let uses = self.contexts.get_mut(subject.context())?.by_id.get_mut(&registered.id)?;
+        uses.versions.remove_mut(&(subject.clone(), number));
         Some(registered)
     }
 }
@@ -169,4 +172,39 @@ impl Context {
     fn saw(&mut self, id: i32) {
         self.highest_id = self.highest_id.max(id);
     }
+
+    /// Adds a version to the holders of `id`. A known id keeps its schema.
+    fn link(&mut self, id: i32, schema: Arc<Schema>, holder: (Subject, i32)) -> Arc<Registered> {
+        self.saw(id);
+        self.listed = true;
+        if let Some(uses) = self.by_id.get_mut(&id) {
+            uses.versions.insert_mut(holder);
+            return uses.registered.clone();
+        }
+        let guid = schema.guid();
+        self.by_guid.insert_mut((guid, id));
+        let registered = Arc::new(Registered { id, guid, schema, fingerprints: OnceLock::new() });
+        let uses = Uses {
+            registered: registered.clone(),
+            versions: Holders::from_iter([holder]),
+            former_holders: BTreeSet::new(),
+        };
+        self.by_id.insert_mut(id, uses);
+        registered
+    }
+}
+
+/// Changes the value of `key`. A missing value begins as the default.
+fn update<K: Ord + Clone, V: Clone + Default, R>(
+    map: &mut Map<K, V>,
+    key: K,
+    change: impl FnOnce(&mut V) -> R,
+) -> R {
+    if let Some(value) = map.get_mut(&key) {
+        return change(value);
+    }
+    let mut value = V::default();
+    let outcome = change(&mut value);
+    map.insert_mut(key, value);
+    outcome
 }

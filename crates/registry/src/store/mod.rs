@@ -1,4 +1,6 @@
 //! The registry's state: what the records of `_schemas` add up to. Only `apply` changes it.
+//!
+//! The indexes are persistent trees. A clone shares them, and a change copies only one path of each.
 
 mod apply;
 mod config;
@@ -16,22 +18,23 @@ pub(crate) use schema::{Guid, Reference, Schema};
 pub(crate) use subject::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Subject};
 
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet};
+use rpds::{RedBlackTreeMapSync as Map, RedBlackTreeSetSync as Set};
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Store {
     /// The versions of each subject, in ascending order and never none.
-    subjects: BTreeMap<Subject, Vec<Version>>,
+    subjects: Map<Subject, Vec<Version>>,
     /// For each subject the versions that refer to it: their subject, their number, and the number that they name.
-    referrers: BTreeMap<Subject, BTreeSet<(Subject, i32, i32)>>,
-    contexts: BTreeMap<String, Context>,
-    configs: BTreeMap<Subject, Config>,
+    referrers: Map<Subject, Set<(Subject, i32, i32)>>,
+    contexts: Map<String, Context>,
+    configs: Map<Subject, Config>,
     /// The target of each alias, with the subject that stands for it.
-    aliases: BTreeSet<(Subject, Subject)>,
-    modes: BTreeMap<Subject, Mode>,
+    aliases: Set<(Subject, Subject)>,
+    modes: Map<Subject, Mode>,
     /// Keys that the topic also holds in other bytes than ours, as Karapace has written them.
-    spellings: BTreeMap<Key, BTreeSet<Bytes>>,
+    spellings: Map<Key, BTreeSet<Bytes>>,
     /// The number of records so far. A decision holds while this stays the same.
     pub applied: u64,
     /// The number of records that could not be read, or that contradict an earlier one.
@@ -41,8 +44,8 @@ pub(crate) struct Store {
 /// Each context counts its ids by itself.
 #[derive(Clone, Debug, Default)]
 struct Context {
-    by_id: BTreeMap<i32, Uses>,
-    by_guid: BTreeSet<(Guid, i32)>,
+    by_id: Map<i32, Uses>,
+    by_guid: Set<(Guid, i32)>,
     highest_id: i32,
     /// The id in its `HighestId` record.
     noted_id: i32,
@@ -53,10 +56,13 @@ struct Context {
 #[derive(Clone, Debug)]
 struct Uses {
     registered: Arc<Registered>,
-    versions: Vec<(Subject, i32)>,
+    versions: Holders,
     /// The subjects whose version another registry has replaced.
     former_holders: BTreeSet<Subject>,
 }
+
+/// The versions that have one schema, each as its subject and its number.
+pub(crate) type Holders = Set<(Subject, i32)>;
 
 /// A schema with its id.
 #[derive(Debug)]
@@ -80,10 +86,16 @@ impl Store {
         self.subjects.iter().map(|(subject, versions)| (subject, versions.as_slice()))
     }
 
-    /// The subjects of a context other than the default one.
-    pub(crate) fn subjects_in<'a>(&'a self, context: &'a str) -> impl Iterator<Item = &'a Subject> {
-        let from_first = self.subjects.range(Subject::new(context, "")..);
-        from_first.map(|(subject, _)| subject).take_while(move |it| it.context() == context)
+    pub(crate) fn subjects_count(&self) -> usize {
+        self.subjects.size()
+    }
+
+    /// The subjects of a context, or the one subject that `scope` names.
+    pub(crate) fn subjects_in<'a>(
+        &'a self,
+        scope: &'a Subject,
+    ) -> impl Iterator<Item = (&'a Subject, &'a [Version])> {
+        covered(&self.subjects, scope).map(|(subject, versions)| (subject, versions.as_slice()))
     }
 
     /// The soft-deleted versions are among them.
@@ -104,7 +116,7 @@ impl Store {
     }
 
     /// The schema, and the versions that have it.
-    pub(crate) fn by_id(&self, context: &str, id: i32) -> Option<(&Registered, &[(Subject, i32)])> {
+    pub(crate) fn by_id(&self, context: &str, id: i32) -> Option<(&Registered, &Holders)> {
         let uses = self.contexts.get(context)?.by_id.get(&id)?;
         Some((&uses.registered, &uses.versions))
     }
@@ -155,8 +167,12 @@ impl Store {
         std::iter::once(DEFAULT_CONTEXT).chain(named.map(|(name, _)| name.as_str()))
     }
 
+    pub(crate) fn has_context(&self, name: &str) -> bool {
+        name == DEFAULT_CONTEXT || self.contexts.get(name).is_some_and(|context| context.listed)
+    }
+
     pub(crate) fn schemas_count(&self) -> usize {
-        self.contexts.values().map(|context| context.by_id.len()).sum()
+        self.contexts.values().map(|context| context.by_id.size()).sum()
     }
 
     /// The versions that refer to a version of `subject`, each with the number that it names.
@@ -215,4 +231,15 @@ impl Store {
         }
         Ok(encoded)
     }
+}
+
+/// The entries that `scope` covers. They are adjacent, except those of the default context.
+fn covered<'a, V>(
+    map: &'a Map<Subject, V>,
+    scope: &'a Subject,
+) -> impl Iterator<Item = (&'a Subject, &'a V)> {
+    let is_default = scope.as_str().is_empty();
+    map.range::<Subject, _>(scope.clone()..)
+        .take_while(move |(subject, _)| is_default || scope.covers(subject))
+        .filter(move |(subject, _)| scope.covers(subject))
 }
