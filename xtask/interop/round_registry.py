@@ -217,7 +217,7 @@ def old_and_new_readers_read_old_and_new_records() -> None:
         equal([AvroDeserializer(client(), reader)(found.value(), context(name)) for found in receive(name, 2)], wanted)
     breaking = AvroSerializer(client(), record("Evolving", {"name": "colour", "type": "int"}))
     error = raises(SchemaRegistryError, breaking, {"a": 3, "colour": 3}, context(name))
-    equal(error.error_code, 409)
+    equal((error.http_status_code, error.error_code), (409, 40901))
     contains(error.error_message, "colour", "READER_FIELD_MISSING_DEFAULT_VALUE")
 
 

@@ -23,6 +23,9 @@ const TOPIC_CONFIG: &str = "kafkastore.topic.config.";
 
 const NO_PLUGINS: &str = "the registry runs no Java plug-ins";
 
+const NO_ENCRYPTION: &str = "the registry does not encrypt new metadata; \
+    to accept that and decrypt the existing metadata, rename the setting to metadata.encoder.old.secret";
+
 const fn millis(name: &'static str) -> Setting {
     number(name, 1, u32::MAX as i64)
 }
@@ -45,11 +48,15 @@ headwater_settings::table! {
     MAY_LEAD = text("leader.eligibility").also(&["master.eligibility"]).or("true");
     LEVEL = text("schema.compatibility.level").also(&["avro.compatibility.level"]).or("backward");
     VALIDATES_FIELDS = flag("schema.validate.fields");
+    VALIDATES_NEW = flag("schema.validate.new.schemas").or("true");
     IS_MODE_MUTABLE = flag("mode.mutability").or("true");
     ID_MIN = number("schema.id.min", 1, ID_MIN_MAX);
+    KEYS_TOPIC = text("metadata.encoder.topic").or("_schema_encoders");
+    OLD_SECRET = text("metadata.encoder.old.secret");
+    OMITS_UNREADABLE = flag("metadata.encoder.omit.unreadable");
     _ = Setting::refused("confluent.schema.registry.authorizer.class", NO_PLUGINS);
     _ = Setting::refused("kafkastore.update.handlers", NO_PLUGINS);
-    _ = Setting::refused("metadata.encoder.secret", "the registry does not encrypt metadata");
+    _ = Setting::refused("metadata.encoder.secret", NO_ENCRYPTION);
     _ = Setting::ignored("kafkastore.group.id");
     _ = Setting::ignored("confluent.support.*");
     _ = Setting::ignored("host.port*");
@@ -67,12 +74,15 @@ headwater_settings::table! {
     _ = Setting::ignored("zookeeper.*");
 }
 
+/// The value of `metadata.encoder.secret` in Confluent's stock file. That registry encrypts with it.
+const STOCK_SECRET: &str = "REPLACE_ME_WITH_HIGH_ENTROPY_STRING";
+
 /// The lines of Confluent's stock file that are refused with any other value. With these values they protect nothing.
 const STOCK: [(&str, &str, &str); 2] = [
     (
         "metadata.encoder.secret",
-        "REPLACE_ME_WITH_HIGH_ENTROPY_STRING",
-        "the registry stores sensitive metadata in the clear",
+        STOCK_SECRET,
+        "the registry stores new sensitive metadata in the clear",
     ),
     (
         "resource.extension.class",
@@ -88,6 +98,16 @@ pub(crate) enum Fence {
     Auto,
     Transactions,
     None,
+}
+
+/// How to read the sensitive metadata that Confluent's registry has encrypted.
+#[derive(Clone)]
+pub(crate) struct Decryption {
+    /// The topic with the keysets.
+    pub topic: String,
+    pub secrets: Vec<String>,
+    /// The registry also starts if it cannot decrypt a property.
+    pub omits_unreadable: bool,
 }
 
 /// A registry cannot start with these settings. The text names the setting.
@@ -114,6 +134,7 @@ pub struct RegistryConfig {
     pub(crate) mode_is_mutable: bool,
     /// The lowest id for a new schema.
     pub(crate) id_min: i32,
+    pub(crate) decryption: Decryption,
 }
 
 impl RegistryConfig {
@@ -201,10 +222,21 @@ impl RegistryConfig {
             defaults: Config {
                 compatibility_level: Some(parsed(&settings, LEVEL)?),
                 validate_fields: settings.flag(VALIDATES_FIELDS).then_some(true),
+                validate_new_schemas: (!settings.flag(VALIDATES_NEW)).then_some(false),
                 ..Config::default()
             },
             mode_is_mutable: settings.flag(IS_MODE_MUTABLE),
             id_min: settings.value(ID_MIN).unwrap_or(1),
+            decryption: Decryption {
+                topic: settings.text(KEYS_TOPIC).to_owned(),
+                secrets: settings
+                    .get(OLD_SECRET)
+                    .into_iter()
+                    .chain([STOCK_SECRET])
+                    .map(str::to_owned)
+                    .collect(),
+                omits_unreadable: settings.flag(OMITS_UNREADABLE),
+            },
         })
     }
 }

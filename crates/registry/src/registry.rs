@@ -6,13 +6,13 @@ use crate::election::Identity;
 use crate::leader::Leader;
 use crate::serve::Handler;
 use crate::shared::{Current, Shared};
-use crate::store::GLOBAL_CONTEXT;
+use crate::store::{GLOBAL_CONTEXT, Keys, Store};
 use crate::watch::{is_loss, reserve_ids, watch_topic};
 use headwater_client::AdminClient;
 use headwater_client::admin::DescribeCluster;
 use headwater_http::internal::Authorizer;
 use headwater_http::{Principal, Server};
-use headwater_state_topic::{Error as TopicError, Fencing, StateTopic};
+use headwater_state_topic::{Entry, Error as TopicError, Fencing, State, StateTopic, TopicSpec};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +28,9 @@ const PATIENCE_AFTER_SESSION: Duration = Duration::from_secs(15);
 
 /// The time for the last requests and for leaving the group.
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The subjects that one error names.
+const NAMED_SUBJECTS_MAX: usize = 100;
 
 headwater_http::internal::start_error! {
     /// A registry could not start, or cannot go on.
@@ -55,12 +58,7 @@ impl Registry {
     pub async fn start(config: RegistryConfig) -> Result<Self, StartError> {
         let server = Server::bind(config.http.clone()).await.map_err(StartError::permanent)?;
         let began = Instant::now();
-        let topic =
-            StateTopic::open(config.connect.clone(), config.topic.clone(), Current::default());
-        let topic = topic.await.map_err(|error| StartError {
-            is_rejection: !error.is_timeout(),
-            ..StartError::new(&error, error.is_unsuitable())
-        })?;
+        let topic = load(&config).await?;
         if topic.lost_records() > 0 {
             tracing::warn!(
                 topic = config.topic_name,
@@ -151,6 +149,82 @@ impl Registry {
         }
         self.shared.topic.close().await;
     }
+}
+
+/// Loads the schemas. Only a topic with encrypted metadata needs the keys, and is then loaded a second time.
+async fn load(config: &RegistryConfig) -> Result<StateTopic<Current>, StartError> {
+    let topic = open(config, Store::default()).await?;
+    if incomplete_subjects(&topic).is_none() {
+        return Ok(topic);
+    }
+    topic.close().await;
+    let keys = match load_keys(config).await {
+        Ok(keys) => keys,
+        Err(TopicError::Missing { .. }) => Keys::default(),
+        Err(error) => {
+            let subjects = incomplete_subjects(&topic).unwrap_or_default();
+            let text =
+                format!("cannot load the keys for the encrypted metadata of {subjects}: {error}");
+            if !config.decryption.omits_unreadable || error.is_timeout() {
+                return Err(StartError {
+                    is_rejection: !error.is_timeout(),
+                    ..StartError::new(text, false)
+                });
+            }
+            tracing::warn!(%error, "the registry cannot load the keys for encrypted metadata");
+            Keys::default()
+        }
+    };
+    drop(topic);
+    let topic = open(config, Store::with_keys(keys)).await?;
+    match incomplete_subjects(&topic) {
+        Some(subjects) if !config.decryption.omits_unreadable => {
+            Err(StartError::permanent(format!(
+                "cannot decrypt the sensitive metadata of {subjects}; set metadata.encoder.old.secret to the \
+             metadata.encoder.secret of Confluent's registry, and check that the topic {} has its keys, \
+             or set metadata.encoder.omit.unreadable=true to serve these schemas without the sensitive properties",
+                config.decryption.topic
+            )))
+        }
+        _ => Ok(topic),
+    }
+}
+
+async fn open(config: &RegistryConfig, store: Store) -> Result<StateTopic<Current>, StartError> {
+    let topic =
+        StateTopic::open(config.connect.clone(), config.topic.clone(), Current(Arc::new(store)));
+    topic.await.map_err(|error| StartError {
+        is_rejection: !error.is_timeout(),
+        ..StartError::new(&error, error.is_unsuitable())
+    })
+}
+
+/// The names of the subjects with metadata that no key has decrypted, if there are any.
+fn incomplete_subjects(topic: &StateTopic<Current>) -> Option<String> {
+    let store = topic.read(|current| current.0.clone());
+    let subjects = store.incomplete_subjects();
+    let mut names: Vec<_> =
+        subjects.iter().take(NAMED_SUBJECTS_MAX).map(|it| format!("'{it}'")).collect();
+    if subjects.len() > names.len() {
+        names.push(format!("and {} more subjects", subjects.len() - names.len()));
+    }
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// The values in the topic of keysets.
+#[derive(Default)]
+struct Keysets(Vec<Vec<u8>>);
+
+impl State for Keysets {
+    fn apply(&mut self, entry: &Entry<'_>) {
+        self.0.extend(entry.value.map(<[u8]>::to_vec));
+    }
+}
+
+async fn load_keys(config: &RegistryConfig) -> Result<Keys, TopicError> {
+    let spec = TopicSpec::new(&config.decryption.topic).create(false).check(false);
+    let topic = StateTopic::open(config.connect.clone(), spec, Keysets::default()).await?;
+    Ok(topic.read(|keysets| Keys::from_keysets(&keysets.0, &config.decryption.secrets)))
 }
 
 impl fmt::Debug for Registry {

@@ -23,10 +23,27 @@ pub(crate) struct Current(pub Arc<Store>);
 impl State for Current {
     fn apply(&mut self, entry: &Entry<'_>) {
         let store = Arc::make_mut(&mut self.0);
-        if let Err(reason) = store.apply(entry.key.unwrap_or_default(), entry.value)
+        let (key, offset) = (entry.key.unwrap_or_default(), entry.offset);
+        let (unsupported, undecrypted) = (store.unsupported.len(), store.undecrypted);
+        if let Err(reason) = store.apply(key, entry.value, entry.timestamp)
             && store.skipped <= WARNINGS_MAX
         {
-            tracing::warn!(offset = %entry.offset, reason, "the registry skips a record of its topic");
+            tracing::warn!(%offset, reason, "the registry skips a record of its topic");
+        }
+        for member in store.unsupported.iter().skip(unsupported) {
+            tracing::warn!(
+                %offset,
+                key = %String::from_utf8_lossy(key),
+                %member,
+                "another registry has stored a member that has no effect here, in this record and possibly in later ones"
+            );
+        }
+        if store.undecrypted > undecrypted && store.undecrypted <= WARNINGS_MAX {
+            tracing::warn!(
+                %offset,
+                key = %String::from_utf8_lossy(key),
+                "a sensitive property is encrypted, and is omitted until the registry has loaded its key at startup"
+            );
         }
     }
 }

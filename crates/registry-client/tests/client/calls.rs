@@ -24,7 +24,7 @@ async fn a_subject_is_registered_checked_configured_and_deleted() {
             && verdict.messages.concat().contains("READER_FIELD_MISSING_DEFAULT_VALUE"),
         "{verdict:?}"
     );
-    assert_eq!(client.register(subject, &second).await.unwrap_err().code(), Some(409));
+    assert_eq!(client.register(subject, &second).await.unwrap_err().code(), Some(40901));
     assert_eq!(client.config(Some(subject)).await.unwrap(), None);
     client.set_config(Some(subject), &Compatibility::Forward.into()).await.unwrap();
     assert_eq!(

@@ -37,6 +37,16 @@ pub(super) struct Candidate {
     pub parsed: ParsedSchema,
 }
 
+/// How well the metadata and the rules of a request match those of a stored version. The best comes first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Match {
+    Exact,
+    /// Only the stored version has its number as a property, or has empty metadata or rules.
+    Implied,
+    /// Only the request has empty metadata or rules. A registration clears the inherited ones in this way.
+    IgnoringEmpty,
+}
+
 pub(super) fn invalid(error: InvalidSchema) -> Refusal {
     Code::InvalidSchema.because(format_args!("Invalid schema: {error}"))
 }
@@ -73,15 +83,43 @@ impl Candidate {
         own.rule_set = RuleSet::stack(layers).map(Box::new);
     }
 
-    /// Whether the metadata and the rules are those of `stored`. The request need not know the version's number.
-    fn has_contract_of(&self, stored: &Schema) -> bool {
+    /// Makes the checks that only a new schema must pass.
+    pub(super) fn validate(&self, config: &Config) -> Result<(), Refusal> {
+        // The other types would be unusable without their checks.
+        if config.validate_new_schemas != Some(false) || self.schema.schema_type != SchemaType::Avro
+        {
+            self.parsed.validate().map_err(invalid)?;
+        }
+        match self.parsed.as_protobuf() {
+            Some(file) if config.validate_fields == Some(true) => {
+                file.check_imports().map_err(invalid)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Compares the metadata and the rules with those of `stored`. The request need not know the version's number.
+    fn contract_match(&self, stored: &Schema) -> Option<Match> {
         let numbered = self.schema.property(VERSION_PROPERTY).is_some();
         let metadata = |schema: &Schema| {
             let mut metadata = schema.metadata.as_deref().cloned().unwrap_or_default();
             metadata.properties.retain(|key, _| numbered || key != VERSION_PROPERTY);
             metadata
         };
-        self.schema.rules() == stored.rules() && metadata(&self.schema) == metadata(stored)
+        let own = &self.schema;
+        if own.rules() != stored.rules() || metadata(own) != metadata(stored) {
+            None
+        } else if own.metadata == stored.metadata
+            && own.rule_set.is_some() == stored.rule_set.is_some()
+        {
+            Some(Match::Exact)
+        } else if (own.metadata.is_some() && stored.metadata.is_none())
+            || (own.rule_set.is_some() && stored.rule_set.is_none())
+        {
+            Some(Match::IgnoringEmpty)
+        } else {
+            Some(Match::Implied)
+        }
     }
 }
 
@@ -122,7 +160,14 @@ impl<'a> Call<'a> {
                 return Err(unreadable(&target).explained(reason));
             }
         }
-        let mut schema = Schema { schema_type, references, metadata, rule_set, text: text.into() };
+        let mut schema = Schema {
+            schema_type,
+            references,
+            metadata,
+            rule_set,
+            text: text.into(),
+            foreign: None,
+        };
         self.reserve_for(subject.context(), &schema)?;
         let parsed = self.store.parse(subject.context(), &schema, deleted).map_err(invalid)?;
         schema.text = parsed.canonical().into();
@@ -137,21 +182,24 @@ impl<'a> Call<'a> {
         Ok(candidate)
     }
 
-    /// The latest version of `subject` that is this schema, however it is spelled.
+    /// The version of `subject` that is this schema, however it is spelled. Of equal matches the latest counts.
     pub(super) fn version_with(
         self,
         subject: &Subject,
         candidate: &Candidate,
-        deleted: Deleted,
+        accepts: impl Fn(&Version, Match) -> bool,
     ) -> Option<&'a Version> {
         let new = &candidate.schema;
-        let alike = self.store.versions(subject).iter().rev().filter(|version| {
+        let alike = self.store.versions(subject).iter().rev().filter_map(|version| {
             let stored = &version.registered.schema;
-            deleted.shows(version)
-                && stored.schema_type == new.schema_type
-                && (stored.references == new.references || new.references.is_empty())
-                && candidate.has_contract_of(stored)
+            let is_alike = stored.schema_type == new.schema_type
+                && (stored.references == new.references || new.references.is_empty());
+            let quality = is_alike.then(|| candidate.contract_match(stored))??;
+            accepts(version, quality).then_some((quality, version))
         });
+        let mut alike: Vec<_> = alike.collect();
+        alike.sort_by_key(|(quality, _)| *quality);
+        let alike = alike.iter().map(|(_, version)| *version);
         alike.clone().find(|version| version.registered.schema.text == new.text).or_else(|| {
             let own = Fingerprint::of(&new.text);
             let sorted = Fingerprint::sorted(&new.text);
@@ -191,11 +239,12 @@ impl<'a> Call<'a> {
             return Err(unreadable(subject));
         }
         let mut sent = self.candidate(subject, self.request.json()?, Deleted::Included)?;
+        let accepts = |version: &Version, _: Match| deleted.shows(version);
         let find = |sent: &Candidate| {
-            self.version_with(subject, sent, deleted).or_else(|| {
+            self.version_with(subject, sent, accepts).or_else(|| {
                 let mut heir = sent.clone();
                 heir.inherit(Some(latest), &self.config(subject));
-                self.version_with(subject, &heir, deleted)
+                self.version_with(subject, &heir, accepts)
             })
         };
         // A build may have registered the schema with `normalize`, and a serializer looks for it without.

@@ -1,6 +1,6 @@
 //! Whether a schema may follow the versions of a subject.
 
-use super::candidate::{Candidate, invalid};
+use super::candidate::Candidate;
 use super::{Call, Outcome, Wanted, answer};
 use crate::error::{Code, Refusal};
 use crate::store::{Deleted, Metadata, Schema, Subject, Version};
@@ -23,8 +23,9 @@ impl Call<'_> {
         };
         let candidate = self.candidate(subject, self.request.json()?, Deleted::Hidden);
         let objections = candidate.and_then(|mut candidate| {
-            candidate.parsed.validate().map_err(invalid)?;
-            candidate.inherit(self.store.live(subject).next_back(), &self.config(subject));
+            let config = self.config(subject);
+            candidate.validate(&config)?;
+            candidate.inherit(self.store.live(subject).next_back(), &config);
             self.objections(subject, &candidate, &history)
         });
         if !self.request.flag("verbose") {
@@ -74,7 +75,11 @@ impl Call<'_> {
                 ))
             })?;
             let mut compare = |reader: &ParsedSchema, writer: &ParsedSchema, roles: String| {
-                let broken = reader.differences(writer).into_iter().filter(|it| !it.compatible);
+                let differences = match config.is_lenient() {
+                    true => reader.lenient_differences(writer),
+                    false => reader.differences(writer),
+                };
+                let broken = differences.into_iter().filter(|it| !it.compatible);
                 objections.extend(broken.take(OBJECTIONS_MAX).map(|it| {
                     let message = it.message.trim_end_matches('.');
                     format!("{} at '{}': {message} ({level}: {roles}).", it.rule, it.path)

@@ -93,10 +93,11 @@ impl Call<'_> {
     }
 
     fn check_unreferenced(self, subject: &Subject, numbers: &[i32]) -> Result<(), Refusal> {
-        let mut referrers = self.store.referrers(subject);
-        match referrers
-            .find(|(_, version, to)| !version.deleted && numbers.binary_search(to).is_ok())
-        {
+        let is_deleted = |number: &i32| numbers.binary_search(number).is_ok();
+        let mut kept = self.store.referrers(subject).filter(|(from, version, _)| {
+            !(version.deleted || (*from == subject && is_deleted(&version.number)))
+        });
+        match kept.find(|(.., to)| is_deleted(to)) {
             Some((from, version, to)) => Err(self.referenced(subject, to, from, version.number)),
             None => Ok(()),
         }

@@ -3,7 +3,7 @@
 use super::access::unreadable_schema;
 use super::{Call, Decision, Outcome, answer};
 use crate::error::{Code, Refusal};
-use crate::store::{Guid, Holders, Registered, Schema, Subject};
+use crate::store::{Guid, Holders, Registered, Schema, Subject, Version};
 use serde::Serialize;
 use serde_json::json;
 use std::borrow::Cow;
@@ -11,11 +11,22 @@ use std::borrow::Cow;
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct SchemaJson<'a> {
+    #[serde(flatten)]
+    holder: Option<HolderJson<'a>>,
     guid: Guid,
     #[serde(flatten)]
     schema: Cow<'a, Schema>,
     #[serde(skip_serializing_if = "Option::is_none")]
     max_id: Option<i32>,
+}
+
+/// One of the versions that have a schema.
+#[derive(Serialize)]
+struct HolderJson<'a> {
+    subject: &'a Subject,
+    version: i32,
+    ts: i64,
+    deleted: bool,
 }
 
 struct Found<'a> {
@@ -41,8 +52,16 @@ fn not_found(name: &str) -> Refusal {
 
 impl<'a> Call<'a> {
     pub(super) fn by_id(self, id: &str) -> Outcome {
-        let Found { context, registered, .. } = self.with_id(id)?;
+        let found = self.with_id(id)?;
+        let holder = self.shown_holder(&found).map(|(subject, version)| HolderJson {
+            subject,
+            version: version.number,
+            ts: version.timestamp,
+            deleted: version.deleted,
+        });
+        let Found { context, registered, .. } = found;
         answer(SchemaJson {
+            holder,
             guid: registered.guid,
             schema: self.formatted(&context, &registered.schema)?,
             max_id: self.request.flag("fetchMaxId").then(|| self.store.highest_id(&context)),
@@ -71,21 +90,44 @@ impl<'a> Call<'a> {
         )
     }
 
-    pub(super) fn by_guid(self, guid: &str) -> Outcome {
-        let (context, first) = self.with_guid(guid).next().ok_or_else(|| not_found(guid))?;
-        let mut readable =
-            self.with_guid(guid).filter(|(context, it)| self.reads_id(context, it.id));
-        let (context, registered) = readable
-            .next()
-            .ok_or_else(|| unreadable_schema(guid, self.holder(context, first.id)))?;
+    pub(super) fn by_guid(self, text: &str) -> Outcome {
+        let guid = Guid::parse(text).ok_or_else(|| not_found(text))?;
+        let all = self.with_guid(guid);
+        let (context, first) = all.first().copied().ok_or_else(|| not_found(text))?;
+        let readable = all.into_iter().find(|(context, it)| self.reads_id(context, it.id));
+        let (context, registered) =
+            readable.ok_or_else(|| unreadable_schema(text, self.holder(context, first.id)))?;
         let schema = self.formatted(context, &registered.schema)?;
-        answer(SchemaJson { guid: registered.guid, schema, max_id: None })
+        answer(SchemaJson { holder: None, guid, schema, max_id: None })
     }
 
-    pub(super) fn ids_of_guid(self, guid: &str) -> Outcome {
-        let readable = self.with_guid(guid).filter(|(context, it)| self.reads_id(context, it.id));
+    pub(super) fn ids_of_guid(self, text: &str) -> Outcome {
+        let all = Guid::parse(text).into_iter().flat_map(|guid| self.with_guid(guid));
+        let readable = all.filter(|(context, it)| self.reads_id(context, it.id));
         let each = readable.map(|(context, it)| json!({"context": context, "id": it.id}));
         answer(self.request.page(each)?)
+    }
+
+    /// The version that a read by id names: one that the caller may DESCRIBE. The subject of the request comes first,
+    /// and then a version that is not deleted.
+    fn shown_holder(self, found: &Found<'a>) -> Option<(&'a Subject, &'a Version)> {
+        let named = self.subject(self.request.text("subject").unwrap_or_default());
+        let named = Subject::new(&found.context, named.name());
+        let all: &'a Holders = found.versions;
+        self.first_live(found.held_by(&named).rev()).or_else(|| self.first_live(all.iter()))
+    }
+
+    /// If all of the caller's versions are soft-deleted, the first of those counts.
+    fn first_live(
+        self,
+        holders: impl Iterator<Item = &'a (Subject, i32)>,
+    ) -> Option<(&'a Subject, &'a Version)> {
+        let mut visible = holders
+            .filter(|(subject, _)| self.describes(subject))
+            .filter_map(|(subject, number)| Some((subject, self.store.version(subject, *number)?)))
+            .peekable();
+        let first = visible.peek().copied();
+        visible.find(|(_, version)| !version.deleted).or(first)
     }
 
     /// The parameter `subject` names the context. If several contexts have the id, the one counts where that subject has it.
@@ -132,12 +174,14 @@ impl<'a> Call<'a> {
         Ok(self.with_id(id)?.versions.iter().filter(shown).collect())
     }
 
-    fn with_guid(self, text: &str) -> impl Iterator<Item = (&'a str, &'a Registered)> + use<'a> {
+    /// The schemas with this GUID and their contexts. Those that have it only as an alternative come last.
+    fn with_guid(self, guid: Guid) -> Vec<(&'a str, &'a Registered)> {
         let store = self.store;
-        Guid::parse(text).into_iter().flat_map(move |guid| {
-            store
-                .contexts()
-                .flat_map(move |context| store.by_guid(context, guid).map(move |it| (context, it)))
-        })
+        let each = store
+            .contexts()
+            .flat_map(|context| store.by_guid(context, guid).map(move |it| (context, it)));
+        let mut all: Vec<_> = each.collect();
+        all.sort_by_key(|(_, registered)| registered.guid != guid);
+        all
     }
 }

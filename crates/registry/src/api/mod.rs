@@ -21,7 +21,7 @@ pub(crate) use request::{Request, canonical_path};
 pub use routes::ROUTES;
 
 use crate::error::{Code, Refusal};
-use crate::store::{Config, Deleted, Guid, Mode, Record, Schema, Store, Subject, Version};
+use crate::store::{Config, Deleted, Guid, Mode, Record, RuleSet, Schema, Store, Subject, Version};
 use serde::Serialize;
 use std::borrow::Cow;
 
@@ -73,6 +73,7 @@ struct VersionJson<'a> {
     guid: Guid,
     #[serde(flatten)]
     schema: Cow<'a, Schema>,
+    ts: i64,
     deleted: bool,
 }
 
@@ -161,13 +162,14 @@ impl<'a> Call<'a> {
     }
 
     fn shown(self, subject: &'a Subject, version: &'a Version) -> Result<VersionJson<'a>, Refusal> {
-        let Version { number, deleted, registered } = version;
+        let Version { number, deleted, timestamp, registered } = version;
         Ok(VersionJson {
             subject,
             version: *number,
             id: registered.id,
             guid: registered.guid,
             schema: self.formatted(subject.context(), &registered.schema)?,
+            ts: *timestamp,
             deleted: *deleted,
         })
     }
@@ -187,6 +189,12 @@ fn described(scope: &Subject) -> String {
         "" => format!("Context '{}'", scope.context()),
         _ => format!("Subject '{scope}'"),
     }
+}
+
+fn check_rules(rules: Option<&RuleSet>) -> Result<(), Refusal> {
+    rules
+        .map_or(Ok(()), RuleSet::validate)
+        .map_err(|reason| Code::InvalidRuleSet.because(format_args!("Invalid rule set: {reason}.")))
 }
 
 /// Refuses a name that may not be stored.

@@ -1,7 +1,7 @@
 //! `POST /subjects/NAME/versions`: gives a schema its id and its version.
 
-use super::candidate::{Body, Candidate, invalid};
-use super::{Call, Outcome, check_name, described, write};
+use super::candidate::{Body, Candidate, Match};
+use super::{Call, Outcome, check_name, check_rules, described, write};
 use crate::error::{Code, Refusal};
 use crate::store::{
     Deleted, GLOBAL_CONTEXT, Guid, Key, Mode, Record, Schema, Subject, VERSION_PROPERTY, Version,
@@ -14,9 +14,8 @@ struct Answer<'a> {
     id: i32,
     version: i32,
     guid: Guid,
-    /// Clients keep this in place of what they sent, so it comes only where the registry has added something.
     #[serde(flatten)]
-    schema: Option<&'a Schema>,
+    schema: &'a Schema,
 }
 
 impl Call<'_> {
@@ -45,13 +44,7 @@ impl Call<'_> {
             candidate.inherit(latest, &config);
         }
         let answer = |records, id, version, schema: &Schema| {
-            let added = !has_text
-                || (&schema.metadata, &schema.rule_set)
-                    != (&sent.schema.metadata, &sent.schema.rule_set);
-            write(
-                records,
-                Answer { id, version, guid: schema.guid(), schema: added.then_some(schema) },
-            )
+            write(records, Answer { id, version, guid: schema.guid(), schema })
         };
 
         // A producer registers its schema at each start, so a repeat succeeds in every mode.
@@ -59,17 +52,20 @@ impl Call<'_> {
             && config.override_metadata.is_none()
             && config.default_rule_set.is_none()
             && config.override_rule_set.is_none();
-        let known = |candidate| self.version_with(subject, candidate, Deleted::Hidden);
-        let is_asked = |found: &&Version| {
-            id.is_none_or(|id| id == found.registered.id)
+        let is_writable = self.store.mode(subject) == Mode::ReadWrite;
+        let is_asked = |found: &Version, quality: Match| {
+            !found.deleted
+                && (quality != Match::IgnoringEmpty || !is_writable)
+                && id.is_none_or(|id| id == found.registered.id)
                 && match version {
                     None => true,
                     Some(-1) => latest.is_some_and(|latest| latest.number == found.number),
                     Some(number) => number == found.number,
                 }
         };
+        let known = |candidate: &Candidate| self.version_with(subject, candidate, is_asked);
         let found = known(&sent).filter(|_| unchanged && has_text).or_else(|| known(&candidate));
-        if let Some(Version { number, registered, .. }) = found.filter(is_asked) {
+        if let Some(Version { number, registered, .. }) = found {
             return answer(Vec::new(), registered.id, *number, &registered.schema);
         }
 
@@ -78,8 +74,23 @@ impl Call<'_> {
             self.need_to_alter_the_registry("An imported id affects all subjects of its context")?;
         }
         let number = self.next_version(subject, version.filter(|it| *it > 0), imports)?;
+        // The next start would take such metadata for that of Confluent's registry, and fail to decrypt it.
+        if candidate.schema.metadata.as_ref().is_some_and(|it| it.is_encrypted()) {
+            return Err(Code::InvalidSchema.because(
+                "The property __enc__ marks encrypted metadata. Send the plain values without it.",
+            ));
+        }
         if !imports {
-            candidate.parsed.validate().map_err(invalid)?;
+            if sent.schema.metadata.is_none()
+                && latest.is_some_and(|it| it.registered.schema.is_incomplete())
+            {
+                return Err(Code::NotPermitted.because(format_args!(
+                    "The registry cannot decrypt the metadata that a new version of '{subject}' would inherit. \
+                     Send the metadata with the schema."
+                )));
+            }
+            check_rules(sent.schema.rule_set.as_deref())?;
+            candidate.validate(&config)?;
             self.check_history(subject, &candidate)?;
             if version.is_some() || candidate.schema.property(VERSION_PROPERTY).is_some() {
                 let properties = &mut candidate.schema.metadata.get_or_insert_default().properties;
@@ -164,9 +175,11 @@ impl Call<'_> {
                     .because(format_args!("The id {id} belongs to another schema."))),
             };
         }
-        if let Some(known) =
-            self.store.by_guid(context, schema.guid()).find(|it| *it.schema == schema)
-        {
+        let digest = schema.digest();
+        let mut alike = self.store.by_guid(context, digest);
+        if let Some(known) = alike.find(|it| {
+            *it.schema == schema && it.schema.digest() == digest && !it.schema.is_incomplete()
+        }) {
             return Ok((known.id, known.schema.clone()));
         }
         match self.store.next_id(context) {

@@ -14,6 +14,8 @@ pub(crate) struct Request {
     pub method: Method,
     /// The context of subjects that name none. A path that begins with `/contexts/NAME` sets it.
     pub context: String,
+    /// Whether the path names a context, which may be the default one.
+    pub(super) names_context: bool,
     pub path: Vec<String>,
     query: Vec<(String, String)>,
     pub body: Bytes,
@@ -30,9 +32,11 @@ impl Request {
         body: Bytes,
         allows: Allows,
     ) -> Result<Self, Refusal> {
+        let segments_count = path.split('/').filter(|segment| !segment.is_empty()).count();
         let (context, path) = split_path(path)?;
+        let names_context = path.len() < segments_count;
         let query = form_urlencoded::parse(query.as_bytes()).into_owned().collect();
-        Ok(Self { method, context, path, query, body, memory: None, allows })
+        Ok(Self { method, context, names_context, path, query, body, memory: None, allows })
     }
 
     /// Whether it may have to write.

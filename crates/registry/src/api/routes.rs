@@ -44,6 +44,8 @@ routes! {
         }));
     "GET" "/v1/metadata/version", "read the registry's version", Login,
         => |_, _| answer(json!({"version": env!("CARGO_PKG_VERSION"), "commitId": ""}));
+    "GET" "/v1/metadata/schemaRegistryDeployment", "read the kind of deployment", Login,
+        => |_, _| answer(json!({"attributes": ["opensource"]}));
 
     "GET" "/schemas", "list schemas", Handler(LISTED),
         => |call, _| call.list_schemas();
@@ -114,13 +116,15 @@ routes! {
         .and("DELETE on the subjects whose soft-deleted versions IMPORT removes")
         => |call, _| call.set_mode(&call.scope_to_alter("")?);
     "DELETE" "/mode", "delete the default mode", Cluster(AlterConfigs),
+        .and("with recursive=true, ALTER_CONFIGS on each subject that has a mode")
         => |call, _| call.delete_mode(&call.scope_to_alter("")?);
     "GET" "/mode/{subject}", "read a subject's mode", Handler(SETTINGS),
         => |call, [name, _]| call.get_mode(&call.scope_to_read(name)?);
     "PUT" "/mode/{subject}", "change a subject's mode", Subject(AlterConfigs),
         .and("for a context, on the cluster instead; DELETE if IMPORT removes soft-deleted versions")
         => |call, [name, _]| call.set_mode(&call.scope_to_alter(name)?);
-    "DELETE" "/mode/{subject}", "delete a subject's mode", Subject(AlterConfigs), .and(CONTEXT)
+    "DELETE" "/mode/{subject}", "delete a subject's mode", Subject(AlterConfigs),
+        .and("for a context, on the cluster instead, and with recursive=true on each subject that has a mode")
         => |call, [name, _]| call.delete_mode(&call.scope_to_alter(name)?);
 
     "GET" "/contexts", "list contexts",

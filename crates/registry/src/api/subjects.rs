@@ -1,18 +1,29 @@
 //! Lists, and reads by subject and version.
 
-use super::{Call, Decision, Outcome, Wanted, answer, subject_not_found};
+use super::{Call, Decision, Outcome, VersionJson, Wanted, answer, subject_not_found};
 use crate::error::{Code, Refusal};
 use crate::store::{DEFAULT_CONTEXT, Deleted, Subject, Version};
 use headwater_http::internal::{Operation, Resource};
-use std::collections::BTreeSet;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A prefix that begins with this matches names in every context.
 pub(super) const ALL_CONTEXTS: &str = ":*:";
 
+#[derive(Serialize)]
+struct ListedJson<'a> {
+    #[serde(flatten)]
+    version: VersionJson<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    aliases: Option<Vec<&'a Subject>>,
+}
+
 impl<'a> Call<'a> {
     pub(super) fn list_subjects(self) -> Outcome {
         let only_deleted = self.request.flag("deletedOnly");
-        let listed = self.with_prefix(ALL_CONTEXTS).filter(|(_, versions)| {
+        let is_listed = self.prefix_filter(ALL_CONTEXTS);
+        let subjects = self.store.subjects().filter(|(subject, _)| is_listed(subject));
+        let listed = subjects.filter(|(_, versions)| {
             let gone = versions.iter().all(|version| version.deleted);
             if only_deleted { gone } else { !gone || self.request.flag("deleted") }
         });
@@ -20,7 +31,17 @@ impl<'a> Call<'a> {
     }
 
     pub(super) fn list_schemas(self) -> Outcome {
-        let each = self.with_prefix("").flat_map(|(subject, versions)| {
+        let is_listed = self.prefix_filter("");
+        // An alias with the prefix also lists its target.
+        let mut aliases = BTreeMap::<&Subject, Vec<&Subject>>::new();
+        if self.request.flag("aliases") {
+            for (target, alias) in self.store.all_aliases().filter(|(_, alias)| is_listed(alias)) {
+                aliases.entry(target).or_default().push(alias);
+            }
+        }
+        let subjects =
+            self.store.subjects().filter(|(it, _)| is_listed(it) || aliases.contains_key(it));
+        let each = subjects.flat_map(|(subject, versions)| {
             let mut shown: Vec<_> = versions.iter().filter(|it| self.lists(it)).collect();
             if self.request.flag("latestOnly") {
                 shown.drain(..shown.len().saturating_sub(1));
@@ -32,8 +53,11 @@ impl<'a> Call<'a> {
             let rules = version.registered.schema.rule_set.as_deref();
             rule_type.is_none_or(|name| rules.is_some_and(|rules| rules.has_type(name)))
         });
-        let page = self.request.page(each)?.into_iter();
-        answer(page.map(|(subject, it)| self.shown(subject, it)).collect::<Result<Vec<_>, _>>()?)
+        let page = self.request.page(each)?.into_iter().map(|(subject, version)| {
+            let aliases = aliases.get(&subject).cloned();
+            self.shown(subject, version).map(|version| ListedJson { version, aliases })
+        });
+        answer(page.collect::<Result<Vec<_>, _>>()?)
     }
 
     pub(super) fn list_versions(self, subject: &Subject) -> Outcome {
@@ -76,11 +100,12 @@ impl<'a> Call<'a> {
 
     pub(super) fn referenced_by(self, subject: &Subject, version: &str) -> Outcome {
         let number = self.find(subject, Wanted::parse(version)?, Deleted::Included)?.number;
-        let live = self
+        let referrers = self
             .store
             .referrers(subject)
-            .filter(|(from, it, to)| *to == number && !it.deleted && self.describes(from));
-        answer(self.request.page(live.map(|(_, it, _)| it.registered.id).collect::<BTreeSet<_>>())?)
+            .filter(|(from, _, to)| *to == number && self.describes(from));
+        let ids: BTreeSet<_> = referrers.map(|(_, version, _)| version.registered.id).collect();
+        answer(self.request.page(ids)?)
     }
 
     /// The latest version whose metadata has all the properties that `key` and `value` name.
@@ -106,20 +131,21 @@ impl<'a> Call<'a> {
         }
     }
 
-    fn with_prefix(self, default: &'a str) -> impl Iterator<Item = (&'a Subject, &'a [Version])> {
-        let default = if self.request.context == DEFAULT_CONTEXT { default } else { "" };
+    /// Accepts the subjects that begin with `subjectPrefix` and that the caller may DESCRIBE.
+    fn prefix_filter(self, default: &'a str) -> impl Fn(&Subject) -> bool {
+        let default = if self.request.names_context { "" } else { default };
         let text = self.request.text("subjectPrefix").unwrap_or(default);
         let prefix = self.request.subject(text);
-        let matching = self.store.subjects().filter(move |(subject, _)| {
-            match text.strip_prefix(ALL_CONTEXTS) {
+        move |subject: &Subject| {
+            let has_prefix = match text.strip_prefix(ALL_CONTEXTS) {
                 Some(name) => subject.name().starts_with(name),
                 None => {
                     subject.context() == prefix.context()
                         && subject.name().starts_with(prefix.name())
                 }
-            }
-        });
-        matching.filter(move |(subject, _)| self.describes(subject))
+            };
+            has_prefix && self.describes(subject)
+        }
     }
 
     fn in_any_context(

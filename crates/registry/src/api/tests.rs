@@ -4,6 +4,7 @@ mod access;
 mod contracts;
 mod deleting;
 mod foreign;
+mod guids;
 mod registering;
 mod settings;
 
@@ -21,6 +22,9 @@ struct Rig {
     /// The caller's permissions, each on a topic or on `CLUSTER`. `None` allows everything.
     grants: Option<&'static [(Operation, &'static str)]>,
 }
+
+/// The timestamp of each record.
+const NOW: i64 = 1_700_000_000_000;
 
 const CLUSTER: &str = "the cluster";
 
@@ -63,7 +67,7 @@ impl Rig {
     /// A record that another registry has written.
     fn append(&mut self, key: &str, value: Option<&str>) -> Result<(), String> {
         self.log.push((key.to_owned().into(), value.map(|it| it.to_owned().into())));
-        self.store.apply(key.as_bytes(), value.map(str::as_bytes))
+        self.store.apply(key.as_bytes(), value.map(str::as_bytes), NOW)
     }
 
     /// `line` is a method and a URL. A refusal comes as its code and its message.
@@ -85,7 +89,7 @@ impl Rig {
             .map_err(|it| (it.code as u16, it.message))?;
         assert!(request.is_change() || decision.records.is_empty());
         for (key, value) in self.store.encode(&decision.records).unwrap() {
-            self.store.apply(&key, value.as_deref()).unwrap();
+            self.store.apply(&key, value.as_deref(), NOW).unwrap();
             self.log.push((key, value));
         }
         Ok(serde_json::from_slice(&decision.body).unwrap_or_default())
@@ -121,7 +125,7 @@ impl Rig {
         let mut next = Self::new();
         for (place, (key, value)) in self.log.iter().enumerate() {
             if value.is_some() && self.log[place + 1..].iter().all(|(later, _)| later != key) {
-                drop(next.store.apply(key, value.as_deref()));
+                drop(next.store.apply(key, value.as_deref(), NOW));
                 next.log.push((key.clone(), value.clone()));
             }
         }

@@ -7,15 +7,24 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
+/// The names that `Store::unsupported` keeps.
+const UNSUPPORTED_MAX: usize = 100;
+
 impl Store {
     /// Applies a record of the topic.
     ///
     /// # Errors
     /// The record was skipped, for the reason given.
-    pub(crate) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), String> {
+    pub(crate) fn apply(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        timestamp: i64,
+    ) -> Result<(), String> {
         self.applied += 1;
         let outcome = self.decode(key, value).map_err(|error| error.to_string());
-        let outcome = outcome.and_then(|record| record.map_or(Ok(()), |record| self.take(record)));
+        let outcome =
+            outcome.and_then(|record| record.map_or(Ok(()), |record| self.take(record, timestamp)));
         self.skipped += u64::from(outcome.is_err());
         outcome
     }
@@ -27,20 +36,27 @@ impl Store {
                 known.insert(Bytes::copy_from_slice(bytes));
             });
         }
-        let record = Record::decode(key.clone(), value);
+        let record = Record::decode(key.clone(), value, &self.keys);
         // Records may have been written with the id of a schema that this registry cannot read.
         if let (Err(_), Key::Schema(subject, _)) = (&record, key)
             && let Some(id) = value.and_then(Record::id_in)
         {
             self.update_context(subject.context(), |context| context.saw(id));
         }
-        record.map(Some)
+        let record = record?;
+        for name in record.unsupported(value.unwrap_or_default()) {
+            if self.unsupported.len() < UNSUPPORTED_MAX && !self.unsupported.contains(&name) {
+                Arc::make_mut(&mut self.unsupported).push(name);
+            }
+        }
+        Ok(Some(record))
     }
 
-    fn take(&mut self, record: Record) -> Result<(), String> {
+    fn take(&mut self, record: Record, timestamp: i64) -> Result<(), String> {
         match record {
             Record::Schema { subject, version, id, schema, deleted } => {
-                return self.put(subject, version, id, schema, deleted);
+                self.undecrypted += u64::from(schema.is_incomplete());
+                return self.put(subject, version, id, schema, deleted, timestamp);
             }
             Record::Config(scope, config) => self.configure(scope, Some(*config)),
             Record::Mode(scope, mode) => self.modes.insert_mut(scope, mode),
@@ -104,6 +120,7 @@ impl Store {
         id: i32,
         schema: Arc<Schema>,
         deleted: bool,
+        timestamp: i64,
     ) -> Result<(), String> {
         // Two writers without fencing can give one id to two schemas. The first one counts, as in Confluent's registry.
         if let Some((first, _)) = self.by_id(subject.context(), id)
@@ -131,7 +148,7 @@ impl Store {
             // Most subjects have one version.
             versions.reserve_exact(usize::from(versions.is_empty()));
             let place = versions.partition_point(|it| it.number < number);
-            versions.insert(place, Version { number, deleted, registered });
+            versions.insert(place, Version { number, deleted, timestamp, registered });
         });
         Ok(())
     }
@@ -142,7 +159,9 @@ impl Store {
         self.update_context(subject.context(), |context| {
             if context.by_id.get(&registered.id).is_some_and(|uses| uses.versions.is_empty()) {
                 context.by_id.remove_mut(&registered.id);
-                context.by_guid.remove_mut(&(registered.guid, registered.id));
+                for guid in registered.schema.guids() {
+                    context.by_guid.remove_mut(&(guid, registered.id));
+                }
             }
         });
     }
@@ -181,8 +200,10 @@ impl Context {
             uses.versions.insert_mut(holder);
             return uses.registered.clone();
         }
-        let guid = schema.guid();
-        self.by_guid.insert_mut((guid, id));
+        let guids @ [guid, ..] = schema.guids();
+        for guid in BTreeSet::from(guids) {
+            self.by_guid.insert_mut((guid, id));
+        }
         let registered = Arc::new(Registered { id, guid, schema, fingerprints: OnceLock::new() });
         let uses = Uses {
             registered: registered.clone(),

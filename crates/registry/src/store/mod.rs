@@ -5,15 +5,19 @@
 mod apply;
 mod config;
 mod contract;
+mod encryption;
 mod parse;
 mod record;
+mod rules;
 mod schema;
 mod subject;
 
-pub(crate) use config::{Config, Mode};
-pub(crate) use contract::{Layer, Metadata, RuleSet, VERSION_PROPERTY, or_default, unquoted};
+pub(crate) use config::{Config, Mode, POLICIES};
+pub(crate) use contract::{Layer, Metadata, VERSION_PROPERTY, or_default, unquoted};
+pub(crate) use encryption::Keys;
 pub(crate) use parse::{Deleted, Fingerprint};
 pub(crate) use record::{Key, NOOP_KEY, Record};
+pub(crate) use rules::RuleSet;
 pub(crate) use schema::{Guid, Reference, Schema};
 pub(crate) use subject::{DEFAULT_CONTEXT, GLOBAL_CONTEXT, Subject};
 
@@ -39,12 +43,18 @@ pub(crate) struct Store {
     pub applied: u64,
     /// The number of records that could not be read, or that contradict an earlier one.
     pub skipped: u64,
+    /// The members of records that have no effect here. Each is listed once, in the order of arrival.
+    pub unsupported: Arc<Vec<String>>,
+    /// The number of records with a sensitive property that no key decrypts.
+    pub undecrypted: u64,
+    keys: Arc<Keys>,
 }
 
 /// Each context counts its ids by itself.
 #[derive(Clone, Debug, Default)]
 struct Context {
     by_id: Map<i32, Uses>,
+    /// A schema may have several GUIDs.
     by_guid: Set<(Guid, i32)>,
     highest_id: i32,
     /// The id in its `HighestId` record.
@@ -78,10 +88,25 @@ pub(crate) struct Registered {
 pub(crate) struct Version {
     pub number: i32,
     pub deleted: bool,
+    /// The timestamp of its record, in milliseconds since 1970.
+    pub timestamp: i64,
     pub registered: Arc<Registered>,
 }
 
 impl Store {
+    /// An empty store that decrypts sensitive metadata with `keys`.
+    pub(crate) fn with_keys(keys: Keys) -> Self {
+        Self { keys: Arc::new(keys), ..Self::default() }
+    }
+
+    /// The subjects with a version that lacks a sensitive property, because no key decrypts it.
+    pub(crate) fn incomplete_subjects(&self) -> Vec<&Subject> {
+        let incomplete = self.subjects().filter(|(_, versions)| {
+            versions.iter().any(|version| version.registered.schema.is_incomplete())
+        });
+        incomplete.map(|(subject, _)| subject).collect()
+    }
+
     pub(crate) fn subjects(&self) -> impl Iterator<Item = (&Subject, &[Version])> {
         self.subjects.iter().map(|(subject, versions)| (subject, versions.as_slice()))
     }
@@ -190,6 +215,11 @@ impl Store {
         from_first.take_while(move |(its, _)| its == target).map(|(_, alias)| alias)
     }
 
+    /// The target of each alias, with the subject that stands for it.
+    pub(crate) fn all_aliases(&self) -> impl Iterator<Item = &(Subject, Subject)> {
+        self.aliases.iter()
+    }
+
     pub(crate) fn own_config(&self, scope: &Subject) -> Option<&Config> {
         self.configs.get(scope)
     }
@@ -204,6 +234,14 @@ impl Store {
 
     pub(crate) fn own_mode(&self, scope: &Subject) -> Option<Mode> {
         self.modes.get(scope).copied()
+    }
+
+    /// The subjects of a context that have a mode of their own.
+    pub(crate) fn subjects_with_mode<'a>(
+        &'a self,
+        scope: &'a Subject,
+    ) -> impl Iterator<Item = &'a Subject> {
+        covered(&self.modes, scope).map(|(subject, _)| subject).filter(move |it| *it != scope)
     }
 
     /// The mode that holds for `scope`.

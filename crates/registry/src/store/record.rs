@@ -3,17 +3,23 @@
 //! The topic is compacted by the bytes of its keys, so the order of a key's members is part of the format.
 
 use super::contract::or_default;
-use super::{Config, Metadata, Mode, Reference, RuleSet, Schema, Subject};
+use super::schema::Foreign;
+use super::{Config, Guid, Keys, Metadata, Mode, Reference, RuleSet, Schema, Subject};
 use headwater_schemas::SchemaType;
 use serde::de::Error as _;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use serde_json::value::RawValue;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The key of a record that says nothing.
 pub(crate) const NOOP_KEY: &str = r#"{"keytype":"NOOP","magic":0}"#;
 
 const TENANT: &str = "default";
+
+/// Each value of Confluent's registry may have these members. They repeat the record's key, offset and timestamp.
+const COMMON_MEMBERS: [&str; 3] = ["subject", "offset", "ts"];
 
 /// The version of the one value that is our own.
 const HIGHEST_ID_FORMAT: u32 = 1;
@@ -68,6 +74,10 @@ struct SchemaJson {
     #[serde(skip_deserializing)]
     version: i32,
     id: i32,
+    #[serde(skip_serializing)]
+    guid: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    md5: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     schema_type: Option<SchemaType>,
     #[serde(default, deserialize_with = "or_default", skip_serializing_if = "Vec::is_empty")]
@@ -152,8 +162,47 @@ impl Key {
     }
 }
 
+impl SchemaJson {
+    fn into_schema(self, keys: &Keys) -> Schema {
+        let Self { guid, md5, schema_type, references, mut metadata, rule_set, schema, .. } = self;
+        let guid = guid.as_deref().and_then(Guid::parse);
+        let guid = guid.or_else(|| Guid::from_base64(md5.as_deref()?));
+        let (mut encrypted, mut is_incomplete) = (None, false);
+        if let Some(metadata) = metadata.as_mut().filter(|it| it.is_encrypted()) {
+            encrypted = Some(metadata.clone());
+            is_incomplete = !metadata.decrypt(keys);
+        }
+        let is_foreign = guid.is_some() || encrypted.is_some();
+        Schema {
+            schema_type: schema_type.unwrap_or(SchemaType::Avro),
+            references,
+            metadata,
+            rule_set,
+            text: schema,
+            foreign: is_foreign.then(|| Box::new(Foreign { guid, encrypted, is_incomplete })),
+        }
+    }
+}
+
+/// The members of a JSON object that are not `null` and not `known`, with the metadata's among them.
+fn unknown_members(object: &[u8], known: &[&str]) -> Vec<String> {
+    let members: BTreeMap<String, &RawValue> = serde_json::from_slice(object).unwrap_or_default();
+    let mut unknown = Vec::new();
+    for (name, value) in members {
+        let is_known = known.contains(&name.as_str());
+        if is_known && name == "metadata" {
+            let inner =
+                unknown_members(value.get().as_bytes(), &["tags", "properties", "sensitive"]);
+            unknown.extend(inner.into_iter().map(|inner| format!("{name}.{inner}")));
+        } else if !is_known && !COMMON_MEMBERS.contains(&name.as_str()) && value.get() != "null" {
+            unknown.push(name);
+        }
+    }
+    unknown
+}
+
 impl Record {
-    pub(crate) fn decode(key: Key, value: Option<&[u8]>) -> serde_json::Result<Self> {
+    pub(crate) fn decode(key: Key, value: Option<&[u8]>, keys: &Keys) -> serde_json::Result<Self> {
         use serde_json::from_slice;
         let Some(value) = value.filter(|value| !value.is_empty() && *value != b"null") else {
             return Ok(Self::Tombstone(key));
@@ -161,16 +210,17 @@ impl Record {
         Ok(match key {
             Key::Schema(subject, version) => {
                 let json: SchemaJson = from_slice(value)?;
-                let schema = Arc::new(Schema {
-                    schema_type: json.schema_type.unwrap_or(SchemaType::Avro),
-                    references: json.references,
-                    metadata: json.metadata,
-                    rule_set: json.rule_set,
-                    text: json.schema,
-                });
-                Self::Schema { subject, version, id: json.id, schema, deleted: json.deleted }
+                let (id, deleted) = (json.id, json.deleted);
+                let schema = Arc::new(json.into_schema(keys));
+                Self::Schema { subject, version, id, schema, deleted }
             }
-            Key::Config(subject) => Self::Config(subject, from_slice(value)?),
+            Key::Config(subject) => {
+                let mut config: Box<Config> = from_slice(value)?;
+                config
+                    .unknown
+                    .retain(|name, it| !it.is_null() && !COMMON_MEMBERS.contains(&name.as_str()));
+                Self::Config(subject, config)
+            }
             Key::Mode(subject) => Self::Mode(subject, from_slice::<ModeJson>(value)?.mode),
             Key::DeleteSubject(subject) => {
                 Self::DeleteSubject(subject, from_slice::<VersionJson>(value)?.version)
@@ -181,6 +231,31 @@ impl Record {
                 Self::HighestId(context, from_slice::<HighestIdJson>(value)?.highest_id)
             }
         })
+    }
+
+    /// The members of `value` that have no effect here. This record was decoded from `value`.
+    pub(super) fn unsupported(&self, value: &[u8]) -> Vec<String> {
+        let known: &[&str] = match self {
+            Self::Schema { .. } => &[
+                "version",
+                "id",
+                "guid",
+                "md5",
+                "schemaType",
+                "references",
+                "metadata",
+                "ruleSet",
+                "schema",
+                "deleted",
+            ],
+            Self::Config(_, config) => return config.unsupported(),
+            Self::Mode(..) => &["mode"],
+            Self::DeleteSubject(..) => &["version"],
+            Self::ClearSubject(_) => &[],
+            Self::Context(_) => &["tenant", "context"],
+            Self::HighestId(..) | Self::Tombstone(_) => return Vec::new(),
+        };
+        unknown_members(value, known)
     }
 
     /// The id in the value of a schema, whatever the rest of it holds.
@@ -212,9 +287,11 @@ impl Record {
                 subject: subject.clone(),
                 version: *version,
                 id: *id,
+                guid: None,
+                md5: schema.foreign.as_ref().and_then(|it| it.guid).map(Guid::to_base64),
                 schema_type: Some(schema.schema_type).filter(|it| *it != SchemaType::Avro),
                 references: schema.references.clone(),
-                metadata: schema.metadata.clone(),
+                metadata: schema.stored_metadata().cloned().map(Box::new),
                 rule_set: schema.rule_set.clone(),
                 schema: schema.text.clone(),
                 deleted: *deleted,

@@ -2,6 +2,7 @@
 
 mod access;
 mod cluster;
+mod migration;
 mod restore;
 mod settings;
 mod topic;

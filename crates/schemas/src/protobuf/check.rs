@@ -3,13 +3,36 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::symbols::Symbols;
-use super::tree::{FIELD_NUMBER_MAX, File, Kind, Message, is_map_key, join};
+use super::tree::{FIELD_NUMBER_MAX, File, ImportKind, Kind, Message, is_map_key, join};
 use super::walk;
 use crate::InvalidSchema;
 
 pub(super) fn check(mut file: File, symbols: &Symbols) -> Result<(), InvalidSchema> {
     qualify(&mut file, symbols)?;
     check_message(&file.package, &file.top).map_err(InvalidSchema::new)
+}
+
+/// A reference is visible if the file imports it, directly or through public imports.
+pub(super) fn check_imports(
+    file: &File,
+    references: &[(String, File)],
+    symbols: &Symbols,
+) -> Result<(), InvalidSchema> {
+    let mut hidden: BTreeMap<_, _> =
+        references.iter().map(|(name, it)| (name.as_str(), it)).collect();
+    let mut open: Vec<_> = file.imports.iter().collect();
+    while let Some((_, name)) = open.pop() {
+        if let Some(visible) = hidden.remove(name.as_str()) {
+            open.extend(visible.imports.iter().filter(|(kind, _)| *kind == ImportKind::Public));
+        }
+    }
+    let used = qualify(&mut file.clone(), symbols)?;
+    match used.into_iter().find(|name| hidden.contains_key(*name)) {
+        Some(name) => Err(InvalidSchema::new(format!(
+            "the schema uses a type of {name}, but does not import that file"
+        ))),
+        None => Ok(()),
+    }
 }
 
 /// Gives every type its full name, and returns the imports that declare those types.

@@ -76,6 +76,15 @@ impl ProtobufSchema {
         check::check(self.file.clone(), &self.symbols())
     }
 
+    /// Checks that the schema imports each reference whose types it uses, as `protoc` requires.
+    ///
+    /// # Errors
+    /// An `import` is missing, or a type is not declared.
+    #[doc(hidden)]
+    pub fn check_imports(&self) -> Result<(), InvalidSchema> {
+        check::check_imports(&self.file, &self.imports, &self.symbols())
+    }
+
     /// The text that the registry stores and returns.
     pub fn canonical(&self) -> &str {
         &self.canonical

@@ -179,3 +179,26 @@ fn the_server_checks_the_subject_that_the_handler_uses() {
         assert_eq!(canonical_path(path), canonical, "{path}");
     }
 }
+
+#[test]
+fn a_read_by_id_and_a_list_of_aliases_name_only_the_subjects_of_the_caller() {
+    let mut rig = shop();
+    rig.register("mine-value", avro(&["salary"]));
+    rig.send("PUT /config/secret", json!({"alias": "mine-value"}));
+    rig.grants = Some(&[(Describe, "mine"), (Describe, "orders")]);
+    for line in ["GET /schemas/ids/5", "GET /schemas/ids/5?subject=hr-value"] {
+        assert_eq!(rig.ok(line)["subject"], "mine-value", "{line}");
+    }
+    assert_eq!(rig.ok("GET /schemas/ids/1").get("subject"), None);
+    assert_eq!(rig.ok("GET /schemas?aliases=true"), rig.ok("GET /schemas"));
+}
+
+#[test]
+fn a_recursive_delete_of_modes_needs_the_permission_on_each_subject() {
+    let mut rig = Rig::new();
+    rig.send("PUT /mode/hr-value", json!({"mode": "READONLY"}));
+    rig.grants = Some(&[(AlterConfigs, CLUSTER)]);
+    assert_eq!(rig.code("DELETE /mode?recursive=true"), 403);
+    rig.grants = Some(&[(AlterConfigs, CLUSTER), (AlterConfigs, "hr")]);
+    rig.ok("DELETE /mode?recursive=true");
+}

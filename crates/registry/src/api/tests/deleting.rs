@@ -88,3 +88,16 @@ fn a_version_stays_while_another_refers_to_it() {
     rig.ok("DELETE /subjects/h?permanent=true");
     assert_eq!(rig.ok("DELETE /subjects/r/versions/1?permanent=true"), 1);
 }
+
+#[test]
+fn a_subject_that_refers_to_itself_can_be_deleted() {
+    let mut rig = Rig::new();
+    rig.send("PUT /config", json!({"compatibility": "NONE"}));
+    rig.register("s", avro(&["a"]));
+    rig.register("s", holder("s", 1));
+    assert_eq!(rig.code("DELETE /subjects/s/versions/1"), 42206);
+    assert_eq!(rig.ok("DELETE /subjects/s"), json!([1, 2]));
+    assert_eq!(rig.ok("GET /subjects/s/versions/1/referencedby"), json!([2]));
+    assert_eq!(rig.ok("GET /schemas/ids/2")["deleted"], true);
+    assert_eq!(rig.ok("DELETE /subjects/s?permanent=true"), json!([1, 2]));
+}

@@ -1,6 +1,6 @@
 //! The bytes of `_schemas`, as we write them and as other registries have.
 
-use super::{Rig, avro};
+use super::{Rig, avro, with};
 use serde_json::json;
 
 #[test]
@@ -113,4 +113,44 @@ fn the_highest_id_of_a_schema_that_another_registry_removed_is_noted_once() {
     }
     assert_eq!(rig.store.endangered_ids(), []);
     assert_eq!(rig.compacted().register("b", avro(&[])), 8);
+}
+
+#[test]
+fn unknown_members_are_listed_and_those_of_a_config_are_kept() {
+    let mut rig = Rig::new();
+    let key = r#"{"keytype":"CONFIG","subject":"s","magic":0}"#;
+    let kept = json!({"aliasForDeks": "d", "compatibilityPolicy": "OTHER"});
+    let value = with(kept.clone(), json!({"subject": "s", "ts": 5, "offset": 1, "later": null}));
+    rig.append(key, Some(&value.to_string())).unwrap();
+    for version in [1, 2] {
+        let key = json!({"keytype": "SCHEMA", "subject": "s", "version": version, "magic": 1});
+        let value =
+            json!({"id": 1, "schema": "\"int\"", "ts": 5, "new": 1, "metadata": {"more": 1}});
+        rig.append(&key.to_string(), Some(&value.to_string())).unwrap();
+    }
+    assert_eq!(
+        *rig.store.unsupported,
+        ["aliasForDeks", "compatibilityPolicy=OTHER", "metadata.more", "new"]
+    );
+    rig.send("PUT /config/s", json!({"compatibility": "FULL"}));
+    assert_eq!(
+        rig.compacted().ok("GET /config/s"),
+        with(kept, json!({"compatibilityLevel": "FULL"}))
+    );
+}
+
+#[test]
+fn a_property_that_no_key_decrypts_is_not_served_and_not_lost() {
+    let mut rig = Rig::new();
+    let key = r#"{"keytype":"SCHEMA","subject":"s","version":1,"magic":1}"#;
+    let properties = json!({"__enc__": "true", "owner": "billing", "token": "AAAA"});
+    let metadata = json!({"properties": properties, "sensitive": ["token"]});
+    let body = with(avro(&[]), json!({"metadata": metadata}));
+    rig.append(key, Some(&with(body.clone(), json!({"id": 1})).to_string())).unwrap();
+    assert_eq!(rig.ok("GET /schemas/ids/1")["metadata"]["properties"], json!({"owner": "billing"}));
+    assert_eq!(rig.refuses("POST /subjects/s/versions", avro(&["a?"])), 42205);
+    assert_eq!(rig.refuses("POST /subjects/other/versions", body), 42201);
+    rig.ok("DELETE /subjects/s/versions/1");
+    let written = rig.log.last().unwrap().1.as_deref().unwrap();
+    assert_eq!(serde_json::from_slice::<serde_json::Value>(written).unwrap()["metadata"], metadata);
 }

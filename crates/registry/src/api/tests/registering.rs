@@ -1,6 +1,6 @@
 //! Ids, versions, compatibility, references and contexts.
 
-use super::{Rig, avro, holder, with};
+use super::{NOW, Rig, avro, holder, with};
 use serde_json::json;
 
 #[test]
@@ -20,7 +20,14 @@ fn one_schema_has_one_id_in_every_subject_and_spelling() {
     // The GUID is the MD5 of the text.
     let guid = "095d71cf-1255-6b9d-5e33-0ad575b3df5d";
     let expected = json!({"guid": guid, "schemaType": "AVRO", "schema": "\"string\""});
-    assert_eq!(rig.ok("GET /schemas/ids/1"), expected);
+    let first = json!({"subject": "a", "version": 1, "ts": NOW, "deleted": false});
+    assert_eq!(rig.ok("GET /schemas/ids/1"), with(expected.clone(), first));
+    assert_eq!(rig.ok("GET /schemas/ids/1?subject=b/c")["subject"], "b/c");
+    assert_eq!(rig.ok("GET /subjects/a/versions/1")["ts"], NOW);
+    assert_eq!(
+        rig.send("POST /subjects/a/versions", json!({"schema": "\"string\""})),
+        with(expected.clone(), json!({"id": 1, "version": 1}))
+    );
     assert_eq!(rig.ok(&format!("GET /schemas/guids/{guid}")), expected);
     assert_eq!(rig.ok("GET /schemas/ids/1/schema"), "string");
     assert_eq!(rig.ok("GET /schemas/ids/1/subjects"), json!(["a", "b/c"]));
@@ -52,7 +59,7 @@ fn each_level_compares_its_versions_in_its_directions() {
             let verdict = rig.send("POST /compatibility/subjects/s/versions", avro(fields));
             assert_eq!(verdict, json!({"is_compatible": expected}), "{level} {fields:?}");
             let outcome = rig.call("POST /subjects/s/versions", avro(fields));
-            assert_eq!(outcome.map_err(|(code, _)| code).err(), (!expected).then_some(409));
+            assert_eq!(outcome.map_err(|(code, _)| code).err(), (!expected).then_some(40901));
         }
     }
     let mut rig = Rig::new();
@@ -84,7 +91,7 @@ fn a_refusal_names_the_field_and_the_rule() {
         true
     );
     let other_type = json!({"schemaType": "JSON", "schema": "{}"});
-    assert_eq!(rig.refuses("POST /subjects/s/versions", other_type), 409);
+    assert_eq!(rig.refuses("POST /subjects/s/versions", other_type), 40901);
 }
 
 #[test]
@@ -130,6 +137,7 @@ fn each_context_has_its_own_ids() {
     assert_eq!(rig.ok("GET /contexts"), json!([".", ".dev"]));
     assert_eq!(rig.ok("GET /subjects"), json!([":.dev:h", ":.dev:r", "a"]));
     assert_eq!(rig.ok("GET /subjects?subjectPrefix=:.:"), json!(["a"]));
+    assert_eq!(rig.ok("GET /contexts/:.:/subjects"), json!(["a"]));
     assert_eq!(rig.ok("GET /contexts/dev/subjects"), json!([":.dev:h", ":.dev:r"]));
     for (line, fields) in [
         ("GET /schemas/ids/1", ["x"]),
@@ -211,4 +219,48 @@ fn numbers_and_truth_values_may_come_in_quotes() {
     body["references"][0]["version"] = json!("3");
     assert_eq!(rig.register("h", with(body, json!({"id": null}))), 8);
     assert_eq!(rig.refuses("POST /subjects/r/versions", with(avro(&[]), json!({"id": "x"}))), 400);
+}
+
+#[test]
+fn a_snapshot_keeps_its_state_and_shares_its_schemas() {
+    let mut rig = Rig::new();
+    rig.register("a", avro(&["x"]));
+    let mut before = Rig { store: rig.store.clone(), ..Rig::new() };
+    rig.register("b", avro(&["x"]));
+    rig.register("c", avro(&["y"]));
+    assert_eq!(before.ok("GET /subjects"), json!(["a"]));
+    assert_eq!(before.ok("GET /schemas/ids/1/subjects"), json!(["a"]));
+    // A copy of the index would have moved the subject's versions.
+    let subject = "a".to_owned().into();
+    assert!(std::ptr::eq(before.store.versions(&subject), rig.store.versions(&subject)));
+}
+
+#[test]
+fn an_invalid_avro_default_passes_without_validate_new_schemas() {
+    let text = r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int","default":"x"}]}"#;
+    let (mut rig, body) = (Rig::new(), json!({"schema": text}));
+    assert_eq!(rig.refuses("POST /subjects/s/versions", body.clone()), 42201);
+    rig.send("PUT /config", json!({"validateNewSchemas": false}));
+    let verdict = rig.send("POST /compatibility/subjects/s/versions", body.clone());
+    assert_eq!(verdict["is_compatible"], true);
+    assert_eq!(rig.register("s", body), 1);
+}
+
+#[test]
+fn validate_fields_requires_the_import_of_a_protobuf_reference() {
+    let file = |text: &str, imports: &[&str]| {
+        let each = imports.iter().map(|name| json!({"name": name, "subject": name, "version": 1}));
+        let (text, references) = (format!("syntax = 'proto3'; {text}"), each.collect::<Vec<_>>());
+        json!({"schemaType": "PROTOBUF", "schema": text, "references": references})
+    };
+    let mut rig = Rig::new();
+    rig.register("a.proto", file("message A {}", &[]));
+    rig.register("all.proto", file("import public 'a.proto';", &["a.proto"]));
+    let without = file("message B { A a = 1; }", &["a.proto"]);
+    rig.register("lenient", without.clone());
+    rig.send("PUT /config", json!({"validateFields": true}));
+    let (code, message) = rig.call("POST /subjects/b/versions", without).unwrap_err();
+    assert!(code == 42201 && message.contains("a.proto"), "{message}");
+    rig.register("b", file("import 'a.proto'; message B { A a = 1; }", &["a.proto"]));
+    rig.register("c", file("import 'all.proto'; message C { A a = 1; }", &["all.proto"]));
 }
