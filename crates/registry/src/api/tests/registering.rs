@@ -1,6 +1,7 @@
 //! Ids, versions, compatibility, references and contexts.
 
 use super::{NOW, Rig, avro, holder, with};
+use crate::store::Subject;
 use serde_json::json;
 
 #[test]
@@ -231,7 +232,7 @@ fn a_snapshot_keeps_its_state_and_shares_its_schemas() {
     assert_eq!(before.ok("GET /subjects"), json!(["a"]));
     assert_eq!(before.ok("GET /schemas/ids/1/subjects"), json!(["a"]));
     // A copy of the index would have moved the subject's versions.
-    let subject = "a".to_owned().into();
+    let subject = Subject::new(".", "a");
     assert!(std::ptr::eq(before.store.versions(&subject), rig.store.versions(&subject)));
 }
 
