@@ -219,6 +219,7 @@ const EDGES: [(&str, &[&str]); 68] = [
             "producer",
             "protocol",
             "registry-client",
+            "schemas",
             "security",
             "settings",
             "sql-expr",
