@@ -64,9 +64,14 @@ table! {
     "POST" "records/live", "read records", Topic(Read), TOPIC;
     "POST" "records/one", "read a record", Topic(Read), TOPIC;
     "GET" "records/download", "download records", Topic(Read), TOPIC;
+    "POST" "records/export", "download records", Topic(Read), &[("topic", "/query/topic")];
+    "POST" "records/messages", "list the messages of .proto files", Topic(Read), TOPIC;
     "POST" "records/subjects", "list subjects for a record", Topic(Describe), TOPIC_NAME, "as at the registry";
     "POST" "records/schema-id", "choose a schema for a record", Topic(Describe), TOPIC, "as at the registry";
+    "POST" "records/sample", "make a sample record", Topic(Describe), TOPIC, "as at the registry";
     "POST" "records/produce", "produce a record", Topic(Write), TOPIC;
+    "POST" "records/resend", "resend records", Topic(Read),
+        &[("topic", "/topic"), ("target", "/target"), ("records", "/records")], "WRITE on the target topic";
 
     "POST" "groups.list", "list groups", FILTERED, NONE;
     "POST" "groups.describe", "describe a group", Group(Describe), GROUP_NAME, "shows only the topics with DESCRIBE";

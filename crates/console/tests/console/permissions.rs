@@ -68,6 +68,9 @@ fn cases() -> Vec<Case> {
         ("records/live", records_of("orders"), WRITE, READ, Denied),
         ("records/one", records_of("orders"), WRITE, READ, Denied),
         ("records/download?csv", records_of("orders"), WRITE, READ, Denied),
+        ("records/export", json!({"kind": "csv", "query": records_of("orders")}), WRITE, READ, Denied),
+        ("records/messages", json!({"topic": "orders", "files": []}), WRITE, READ, Denied),
+        ("records/sample", json!({"topic": "orders", "subject": "none"}), OTHER, SEE, Denied),
         ("records/subjects", orders(), OTHER, SEE, Denied),
         ("records/schema-id", json!({"topic": "orders", "subject": "none"}), OTHER, SEE, Denied),
         ("groups.list", none(), SEE, GROUP, Hidden("billing")),
@@ -81,6 +84,8 @@ fn cases() -> Vec<Case> {
         ("groups.delete_offsets", reset(json!("orders")), "DESCRIBE topic orders, DELETE group billing", "READ topic orders, DELETE group billing", Denied),
         ("groups.delete", billing(), "READ group billing", "DELETE group billing", Denied),
         ("records/produce", json!({"topic": "orders", "headers": []}), READ, WRITE, Denied),
+        ("records/resend", resend("orders", 0, "orders"), READ, "READ topic orders, WRITE topic orders", Denied),
+        ("records/resend", resend("orders", 0, "other"), OTHER, "READ topic orders, WRITE topic other", Denied),
         ("transactions.open", none(), OTHER, "DESCRIBE transactional_id payer", Hidden("payer")),
         ("transactions.open", none(), "DESCRIBE transactional_id payer", "DESCRIBE transactional_id payer, ALL topic other", Hidden("other")),
         ("transactions.hanging", none(), "", "", Served),
@@ -126,7 +131,10 @@ fn each_call_has_a_permission_and_a_case() {
     assert_eq!(routes, tested.chain(["session.login"]).collect::<BTreeSet<_>>());
     let types = headwater_console::typescript();
     let declared = types.lines().filter_map(|line| line.strip_prefix("  \"")?.split('"').next());
-    assert_eq!(routes, declared.chain(["records/download"]).collect::<BTreeSet<_>>());
+    assert_eq!(
+        routes,
+        declared.chain(["records/download", "records/export"]).collect::<BTreeSet<_>>()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

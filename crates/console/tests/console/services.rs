@@ -76,6 +76,24 @@ async fn no_way_to_records_shows_a_secret() {
         let text = console.ok(way, records_of(topic)).await;
         assert!(text.contains("[hidden]") && !text.contains("not-for-viewers"), "{way}: {text}");
     }
+    // Hex shows the masked bytes, and so does each decoder that fails.
+    let in_hex =
+        "not-for-viewers".bytes().map(|it| format!("{it:02x}")).collect::<Vec<_>>().concat();
+    let decoders =
+        "hex json text long uuid message_pack protobuf connect_envelope consumer_offsets";
+    for decoder in decoders.split(' ') {
+        let mut query = records_of("any-name");
+        query["formats"]["value"] = decoder.into();
+        query["columns"] = json!(["value.properties.pin"]);
+        let export = json!({"kind": "jsonl", "query": query});
+        let text = console.ok("records", query).await + &console.ok("records/export", export).await;
+        assert!(text.contains("session-key"), "{decoder}: {text}");
+        assert!(!text.contains("not-for-viewers") && !text.contains(&in_hex), "{decoder}: {text}");
+    }
+    let writable = site.console_as_node("").await;
+    let (status, text) = writable.call("records/resend", resend(commands, 0, "any-name")).await;
+    assert!(status == 400 && text.contains("holds a service's secrets"), "{text}");
+    assert_eq!(console.call("records/resend", resend("any-name", 4, "any-name")).await.0, 403);
     let all = console.ok("records/download?jsonl", records_of("any-name")).await;
     assert!(["Feed", "${env:KEY}", ordinary].iter().all(|it| all.contains(it)), "{all}");
     for (filter, count) in [
@@ -101,12 +119,14 @@ async fn the_services_topics_are_guarded_and_changes_are_logged() {
     let site = Site::start("");
     let console =
         site.console_as_node(&format!("service.topics=ours {}", foreign_services().await)).await;
+    site.fill("source", &[("1", "a")]).await;
     for topic in ["_schemas", "connect-offsets", "_headwater-sql-default__catalog", "ours", "plain"]
     {
         site.fill(topic, &[]).await;
         let shorter = json!({"owner": {"topic": topic}, "name": "retention.ms", "was": "604800000", "value": "1"});
         for (name, input) in [
             ("records/produce", json!({"topic": topic, "headers": []})),
+            ("records/resend", resend("source", 0, topic)),
             ("settings.alter", shorter),
             ("topics.grow", json!({"name": topic, "total": 2})),
             ("topics.delete", json!({"name": topic})),

@@ -303,6 +303,14 @@ pub fn records_of(topic: &str) -> Value {
     json!({"topic": topic, "start": "oldest", "is_committed_only": false, "formats": formats})
 }
 
+/// The input that resends one record of partition 0.
+pub fn resend(topic: &str, offset: i64, target: &str) -> Value {
+    json!({
+        "topic": topic, "records": [[0, offset.to_string()]], "target": target,
+        "is_committed_only": false, "is_dead_letter": false, "keeps_partition": true, "keeps_timestamp": false,
+    })
+}
+
 pub fn script(text: &str) -> Value {
     json!({"text": text, "from": "earliest"})
 }

@@ -248,6 +248,22 @@ value: number | null, };
 
 export type ProducedRecord = { partition: number, offset: Long | null, };
 
+export type ProtoChoice = { files: Array<ProtoFile>,
+/**
+ * The full name of the keys' message.
+ */
+key: string, value: string, };
+
+export type ProtoFile = { name: string, text: string, };
+
+export type ProtoMessages = { messages: Array<string>,
+/**
+ * The name of each file that does not compile, and the reason.
+ */
+problems: Array<[string, string]>, };
+
+export type ProtoUpload = { topic: string, files: Array<ProtoFile>, };
+
 export type QueryLinks = { id: string, state: string, source_topics: Array<string>, sink_topics: Array<string>,
 /**
  * The name of the stream or table that the query writes.
@@ -282,7 +298,7 @@ export type Ranked = { name: string, value: number | null, };
 
 export type RecordFilter = { "text": string } | { "sql": string };
 
-export type RecordFormat = "detect" | "schema" | "json" | "text" | "hex";
+export type RecordFormat = "detect" | "schema" | "json" | "text" | "hex" | "short" | "integer" | "long" | "float" | "double" | "uuid" | "message_pack" | "protobuf" | "connect_envelope" | "consumer_offsets" | "transaction_state";
 
 export type RecordFormats = { key: RecordFormat, value: RecordFormat, headers: RecordFormat, };
 
@@ -327,13 +343,35 @@ partition: number | null, start: RecordStart,
  * Names the only offsets to read, as `PARTITION:FIRST-END` with `_` between them. With `TOPIC_ID.` in front it
  * fits only that topic.
  */
-cursor: string | null, is_committed_only: boolean, filter: RecordFilter | null, formats: RecordFormats, };
+cursor: string | null, is_committed_only: boolean, filter: RecordFilter | null, formats: RecordFormats,
+/**
+ * The files and messages for the format `Protobuf`.
+ */
+protobuf?: ProtoChoice,
+/**
+ * The fields to show as columns.
+ */
+columns?: Array<string>, };
 
 export type RecordRow = { partition: number, offset: Long, timestamp: Long, key: RecordText | null, value: RecordText | null, headers: Array<[string, RecordText | null]>,
 /**
  * Whether `headers` lacks a header or a part of a name.
  */
-lacks_headers: boolean, };
+lacks_headers: boolean,
+/**
+ * The field of each of the query's columns, if the record has it.
+ */
+fields: Array<RecordText | null>,
+/**
+ * The original topic of a dead letter.
+ */
+origin: string | null, };
+
+export type RecordSample = { text: string,
+/**
+ * The reason why the schema rejects the text. A JSON Schema can have rules that no sample meets.
+ */
+problem: string | null, };
 
 export type RecordSchema = {
 /**
@@ -353,7 +391,7 @@ export type RecordStart = "newest" | "oldest" | { "offset": Long } | { "time": L
 
 export type RecordTally = { records: number, bytes: number,
 /**
- * The records that the filter could not judge, and the reason for the first of them.
+ * The records that the filter could not evaluate, and the reason for the first of them.
  */
 unjudged: number, reason: string | null,
 /**
@@ -373,7 +411,31 @@ bytes: number,
 /**
  * The reason why the text is hex.
  */
-problem: string | null, schema: RecordSchema | null, };
+problem: string | null, schema: RecordSchema | null,
+/**
+ * The format from which a decoder without a registry has made the JSON.
+ */
+source: RecordFormat | null, };
+
+export type Resend = { topic: string,
+/**
+ * Partitions and offsets.
+ */
+records: Array<[number, Long]>, is_committed_only: boolean, target: string,
+/**
+ * Removes Connect's error headers, and takes the partition to keep from them.
+ */
+is_dead_letter: boolean,
+/**
+ * Otherwise the key chooses.
+ */
+keeps_partition: boolean, keeps_timestamp: boolean, };
+
+export type Resent = {
+/**
+ * The records that the brokers have not acknowledged, and the first reason.
+ */
+failed: Array<[number, Long]>, problem: string | null, };
 
 export type ResetRow = { topic: string, partition: number, current: Long | null, new: Long,
 /**
@@ -533,6 +595,7 @@ export type Changes = {
   "groups.delete": { input: Named; output: null };
   "groups.delete_offsets": { input: GroupAndTopic; output: null };
   "records/produce": { input: NewRecord; output: ProducedRecord };
+  "records/resend": { input: Resend; output: Resent };
   "groups.reset": { input: OffsetReset; output: Array<ResetRow> };
   "moves.cancel": { input: Nothing; output: number };
   "moves.unthrottle": { input: Nothing; output: null };
@@ -563,8 +626,10 @@ export type Reads = {
   "groups.list": { input: Nothing; output: GroupList };
   "groups.describe": { input: Named; output: GroupDetails };
   "records/one": { input: RecordQuery; output: RecordRow };
+  "records/messages": { input: ProtoUpload; output: ProtoMessages };
   "records/subjects": { input: Named; output: Array<string> };
   "records/schema-id": { input: SubjectForTopic; output: number };
+  "records/sample": { input: SubjectForTopic; output: RecordSample };
   "groups.preview_reset": { input: OffsetReset; output: Array<ResetRow> };
   "brokers.list": { input: BrokersWanted; output: Array<BrokerRow> };
   "brokers.quorum": { input: Nothing; output: Quorum };

@@ -93,7 +93,7 @@ test("the live view reads added partitions, and no reading goes on in a new topi
   await expect(drain()).rejects.toThrow(/created again|UNKNOWN_TOPIC/);
 
   await page.goto(`${demo.url}/topics/rec-again?${new URLSearchParams({ from: "oldest", page: next ?? "" })}`);
-  await expect(page.getByRole("alert")).toContainText(/deleted and created again\s*Begin again at the first page/);
+  await expect(page.getByRole("alert")).toContainText(/deleted and created again\s*Go back to the first page/);
   await page.getByRole("button", { name: "First page" }).click();
   await expect(page.getByRole("table", { name: "records" }).locator("tbody tr")).toHaveCount(50);
 });

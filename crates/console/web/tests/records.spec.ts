@@ -1,38 +1,19 @@
 // Reading, filtering, downloading and producing records.
-import type { Locator, Page } from "@playwright/test";
 import { once } from "node:events";
-import { createWriteStream, readFileSync, writeFileSync } from "node:fs";
+import { createWriteStream, writeFileSync } from "node:fs";
 import { type AddressInfo, createServer } from "node:net";
 import { join } from "node:path";
 import type { RecordQuery } from "../src/types";
 import { commandOf, createTopic, expect, inspect, logIn, open, test } from "./fixtures";
 import { type Platform, startConsole } from "./platform";
-import { SLOW, downloadUrl, post, query, read, readAll } from "./records";
+import { SLOW, downloadUrl, downloaded, fill, post, query, read, readAll, rowsOf, search } from "./records";
 
 const LONG = "9007199254740993";
 const HTML = "<img src=x onerror=alert(1)>";
 const BEGAN = Date.now() - 600_000;
 
-/** Creates a topic with records in the form of `headwater produce --json-lines`. */
-async function fill(platform: Platform, topic: string, records: object[], options = "-p 1"): Promise<void> {
-  writeFileSync(join(platform.folder, topic), records.map((it) => JSON.stringify(it) + "\n").join(""));
-  await createTopic(platform, topic, options);
-  await platform.shell(`headwater produce ${topic} --json-lines ${topic}`);
-}
-
 const numbered = (count: number, record: (index: number) => object): object[] => Array.from({ length: count }, (_, index) => record(index));
-const rowsOf = (page: Page): Locator => page.getByRole("table", { name: "records" }).locator("tbody tr");
 const keys = async (platform: Platform, input: RecordQuery): Promise<string> => (await readAll(platform, input)).map((it) => it.key?.text).join(" ");
-
-async function search(page: Page, label: string, text: string): Promise<void> {
-  await page.getByLabel(label, { exact: true }).fill(text);
-  await page.keyboard.press("Enter");
-}
-
-async function downloaded(page: Page, link: Locator): Promise<string> {
-  const [download] = await Promise.all([page.waitForEvent("download"), link.click()]);
-  return readFileSync(await download.path(), "utf8");
-}
 
 test("the page reads from each place, filters, and opens a record @kafka", async ({ page, demo }) => {
   const order = (index: number): object => ({
@@ -53,8 +34,9 @@ test("the page reads from each place, filters, and opens a record @kafka", async
   await expect(rows.first()).toContainText("order-72");
   await page.getByRole("button", { name: "Options" }).click();
   await page.getByLabel("Text to find").fill("order-119");
-  await page.getByLabel("Keys as").selectOption("text");
+  await page.getByLabel("Key decoder").selectOption("text");
   await expect(rows).toHaveText([/order-119/]);
+  await page.getByLabel("Key decoder").selectOption("detect");
   await page.goto(`${demo.url}/topics/rec-read`);
   await page.getByLabel("Show").selectOption("oldest");
   await expect(rows.first()).toContainText("order-0");
@@ -69,13 +51,13 @@ test("the page reads from each place, filters, and opens a record @kafka", async
   await expect(rows).toHaveCount(10);
   await page.goto(`${demo.url}/topics/rec-read?by=sql`);
   await search(page, "Condition", "n > ");
-  await expect(page.getByRole("alert")).toContainText("The condition has a mistake: line 1");
+  await expect(page.getByRole("alert")).toContainText("Invalid condition: line 1");
   await search(page, "Condition", "address->town = 'Bergen'");
   await expect(page.getByText("No record that was read has ADDRESS->TOWN")).toBeVisible();
   await search(page, "Condition", "address->city = 'Bergen' AND n > 0");
   await expect(rows).toHaveText([/order-80/, /order-40/]);
   await expect(page.getByText("123 records read")).toContainText("100%");
-  await expect(page.getByText("could not judge 2 of the records")).toBeVisible();
+  await expect(page.getByText("could not evaluate 2 of the records")).toBeVisible();
   await page.getByRole("button", { name: "Options" }).click();
   await inspect(page, "records-filter");
   const lines = await downloaded(page, page.getByRole("link", { name: "JSON lines" }));
@@ -90,7 +72,7 @@ test("the page reads from each place, filters, and opens a record @kafka", async
   await dialog.getByRole("button", { name: "Close" }).click();
   await page.getByRole("button", { name: "Options" }).click();
   await search(page, "Condition", "key = 'order-7'");
-  await page.getByLabel("Values as").selectOption("hex");
+  await page.getByLabel("Value decoder").selectOption("hex");
   await expect(rows).toHaveText([/hex 7b 22 69 64/]);
   await page.goto(`${demo.url}/topics/rec-read?record=0-999`);
   await expect(page.getByRole("alert")).toContainText("There is no record at this offset");
@@ -177,12 +159,12 @@ test("a condition means what it means in the SQL server @kafka", async ({ demo }
     [`timestamp <= '${new Date(BEGAN).toISOString()}'`]: "a",
   };
   for (const [sql, wanted] of Object.entries(cases)) expect.soft(await keys(demo, query("rec-sql", { filter: { sql } })), sql).toBe(wanted);
-  expect((await read(demo, query("rec-sql", { filter: { sql: "name > 3" } }))).tally).toMatchObject({ unjudged: 1, reason: "Partition 0, offset 0: NAME is no number" });
+  expect((await read(demo, query("rec-sql", { filter: { sql: "name > 3" } }))).tally).toMatchObject({ unjudged: 1, reason: "Partition 0, offset 0: NAME is not a number" });
   for (const sql of ["n = NULL", "ucas(name) = 'A'", "offset = 'x'", "offset + 1", "(".repeat(500)]) {
-    await expect(read(demo, query("rec-sql", { filter: { sql } })), sql).rejects.toThrow("The condition has a mistake");
+    await expect(read(demo, query("rec-sql", { filter: { sql } })), sql).rejects.toThrow("Invalid condition");
   }
   expect(await keys(demo, query("rec-sql", { filter: { text: "trace-" } }))).toBe("a");
-  await expect(read(demo, query("rec-sql", { cursor: "0:x" }))).rejects.toThrow("no valid offsets");
+  await expect(read(demo, query("rec-sql", { cursor: "0:x" }))).rejects.toThrow("invalid offsets");
   await expect(read(demo, query("rec-sql", { partition: 5 }))).rejects.toThrow("no partition 5");
 
   const odd = {
@@ -201,7 +183,7 @@ test("a filter does not misread bytes, numbers or escaped letters @kafka", async
     { key: "42", value: '{"total":200.5,"limit":"100","all":[200],"created":1600000000000,"city":"Troms\\u00F8 \\uD83D\\uDE00"}', headers: { n: "42" } },
     { key: "raw", value: '{"city":"Tromsø 😀"}' },
   ]);
-  const [bytes, number] = ["holds bytes, which are no number. Compare it with", "Compare it with a number without quotes"];
+  const [bytes, number] = ["holds bytes, which are not a number. Compare it with", "Compare it with a number without quotes"];
   const cases: [sql: string, matches: string, unjudged: number, reason?: string][] = [
     ["key = 42", "42", 2, bytes],
     ["key IN (42, 66)", "42", 1, bytes],
@@ -260,7 +242,7 @@ test("schemas decode records, and a registry that is away is named", async ({ pa
   await form.getByLabel("Value subject").selectOption("rec/avsc");
   await form.getByLabel("Value", { exact: true }).fill('{"id":"x"}');
   await form.getByRole("button", { name: "Produce" }).click();
-  await expect(form.getByRole("alert")).toContainText("The value does not fit its schema");
+  await expect(form.getByRole("alert")).toContainText("The value does not match its schema");
   await form.getByLabel("Value", { exact: true }).fill(`{"id":${LONG},"city":"Oslo","price":"12.50"}`);
   await form.getByRole("button", { name: "Produce" }).click();
   await expect(form).toBeHidden();
@@ -333,7 +315,7 @@ test("the live view pauses and skips ahead, and a filter can be cancelled @kafka
   await expect(rows).toHaveText([/second/, /first/]);
   await demo.shell("headwater perf produce rec-live -n 200000 -s 20 --rate 100000");
   const accounted = async (): Promise<number> =>
-    ((await page.getByText(/received · about .* left out/).innerText()).replaceAll(",", "").match(/\d+/g) ?? []).reduce((sum, it) => sum + Number(it), 0);
+    ((await page.getByText(/received · about .* skipped/).innerText()).replaceAll(",", "").match(/\d+/g) ?? []).reduce((sum, it) => sum + Number(it), 0);
   await expect.poll(accounted).toBe(200_002);
   await expect(rows).toHaveCount(100);
 
@@ -399,15 +381,14 @@ test("ACLs decide, and a download ends with the login", async ({ page, secured }
   const url = downloadUrl(secured, "jsonl", query("rec-secret"));
   expect((await fetch(url)).status).toBe(401);
   expect((await page.request.get(url)).status()).toBe(403);
-  const dialog = await open(page, "Produce");
-  await dialog.getByRole("button", { name: "Produce" }).click();
-  await expect(dialog.getByRole("alert")).toContainText("the permission WRITE");
+  await expect(page.getByRole("button", { name: "Produce" })).toHaveAttribute("title", /WRITE permission on the topic/);
+  const produced = await page.request.post(`${secured.url}/api/records/produce`, { data: { topic: "rec-secret", headers: [] } });
+  expect([produced.status(), await produced.text()]).toEqual([403, expect.stringContaining("the WRITE permission")]);
   expect(await secured.shell("headwater consume rec-secret -e")).toBe("hidden\n");
 
   // The download is larger than the buffers between the server and this test.
   await secured.shell("headwater acl add User:reader read topic rec-secret; headwater perf produce rec-secret -n 100 -s 500000");
   await expect.poll(async () => (await page.request.get(downloadUrl(secured, "value", query("rec-secret")))).text()).toBe("hidden");
-  await dialog.getByRole("button", { name: "Cancel" }).click();
   const cookie = (await page.context().cookies()).map((it) => `${it.name}=${it.value}`).join("; ");
   const download = await fetch(url, { headers: { cookie } });
   expect(download.status).toBe(200);

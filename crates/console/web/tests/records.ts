@@ -1,5 +1,9 @@
-// Calls the server's readings of records without a browser.
+// Fills topics, and reads their records with or without a browser.
+import type { Locator, Page } from "@playwright/test";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import type { RecordPage, RecordQuery } from "../src/types";
+import { createTopic } from "./fixtures";
 import type { Platform } from "./platform";
 
 /** A condition that takes long, and that no record meets. */
@@ -44,4 +48,23 @@ export async function* items<T>(response: Response): AsyncGenerator<T, undefined
 export async function readAll(platform: Platform, input: RecordQuery): Promise<RecordPage["rows"]> {
   const { rows, next } = await read(platform, input);
   return next ? [...rows, ...(await readAll(platform, { ...input, cursor: next }))] : rows;
+}
+
+/** Creates a topic with records in the form of `headwater produce --json-lines`. */
+export async function fill(platform: Platform, topic: string, records: object[], options = "-p 1"): Promise<void> {
+  writeFileSync(join(platform.folder, topic), records.map((it) => JSON.stringify(it) + "\n").join(""));
+  await createTopic(platform, topic, options);
+  await platform.shell(`headwater produce ${topic} --json-lines ${topic}`);
+}
+
+export const rowsOf = (page: Page): Locator => page.getByRole("table", { name: "records" }).locator("tbody tr");
+
+export async function search(page: Page, label: string, text: string): Promise<void> {
+  await page.getByLabel(label, { exact: true }).fill(text);
+  await page.keyboard.press("Enter");
+}
+
+export async function downloaded(page: Page, link: Locator): Promise<string> {
+  const [download] = await Promise.all([page.waitForEvent("download"), link.click()]);
+  return readFileSync(await download.path(), "utf8");
 }

@@ -1,9 +1,15 @@
 //! Turns keys, values and headers into JSON, text or hex. Bytes that do not fit their format stay bytes, with a reason.
 
+use super::convert::envelope::{self, Envelopes};
+use super::convert::protobuf::{ProtoChoice, ProtoMessage};
+use super::convert::scalar::{float, sized, uuid};
+use super::convert::{internal, message_pack};
+use super::query::RecordQuery;
 use super::record::Record;
 use crate::failure::Failure;
 use crate::session::Session;
 use bytes::Bytes;
+use headwater_formats::Schema;
 use headwater_formats::framing::{KEY_HEADER, SchemaId, VALUE_HEADER};
 use headwater_formats::internal::show::{self, Guess};
 use headwater_registry_client::{Framed, Part, RecordReader, RegistryError};
@@ -23,18 +29,42 @@ const UNKNOWN_MAX: usize = 1_024;
 /// A decoder does not ask a failed registry again for so long. Otherwise each record would wait for the retries.
 const AWAY_FOR: Duration = Duration::from_secs(15);
 
-#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize, TS)]
-#[serde(rename_all = "lowercase")]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize, TS)]
+#[serde(rename_all = "snake_case")]
 pub(super) enum RecordFormat {
+    #[default]
     Detect,
     /// Avro, Protobuf or JSON Schema, as the registry says.
     Schema,
     Json,
     Text,
     Hex,
+    Short,
+    Integer,
+    Long,
+    Float,
+    Double,
+    Uuid,
+    MessagePack,
+    /// By uploaded files.
+    Protobuf,
+    ConnectEnvelope,
+    ConsumerOffsets,
+    TransactionState,
 }
 
-#[derive(Clone, Copy, Deserialize, TS)]
+impl RecordFormat {
+    /// The format that `Detect` stands for in one of the brokers' topics.
+    fn in_topic(self, topic: &str) -> RecordFormat {
+        match (self, topic) {
+            (RecordFormat::Detect, "__consumer_offsets") => RecordFormat::ConsumerOffsets,
+            (RecordFormat::Detect, "__transaction_state") => RecordFormat::TransactionState,
+            _ => self,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Default, Deserialize, TS)]
 pub(super) struct RecordFormats {
     key: RecordFormat,
     value: RecordFormat,
@@ -52,6 +82,8 @@ pub(super) struct Piece<'a> {
     /// The topic and the part give the subject, and that gives the context of a schema's id.
     topic: &'a str,
     part: Part,
+    /// In the brokers' topics the record's key tells the type of its value.
+    key: &'a [u8],
 }
 
 impl RecordFormats {
@@ -59,11 +91,12 @@ impl RecordFormats {
         let (schema_header, topic, part) = (record.header(KEY_HEADER), record.topic(), Part::Key);
         Some(Piece {
             bytes: record.key()?,
-            format: self.key,
+            format: self.key.in_topic(topic),
             schema_header,
             is_value: false,
             topic,
             part,
+            key: record.key().unwrap_or_default(),
         })
     }
 
@@ -72,11 +105,12 @@ impl RecordFormats {
             (record.header(VALUE_HEADER), record.topic(), Part::Value);
         Some(Piece {
             bytes: record.value()?,
-            format: self.value,
+            format: self.value.in_topic(topic),
             schema_header,
             is_value: true,
             topic,
             part,
+            key: record.key().unwrap_or_default(),
         })
     }
 
@@ -85,16 +119,36 @@ impl RecordFormats {
             let is_id = [KEY_HEADER, VALUE_HEADER].map(str::as_bytes).contains(&header.key);
             let format = if is_id { RecordFormat::Hex } else { self.headers };
             let (topic, part) = (record.topic(), Part::Value);
-            let piece =
-                |bytes| Piece { bytes, format, schema_header: None, is_value: false, topic, part };
+            let piece = |bytes| Piece {
+                bytes,
+                format,
+                schema_header: None,
+                is_value: false,
+                topic,
+                part,
+                key: &[],
+            };
             (header.key, header.value.map(piece))
         })
     }
 }
 
 impl Piece<'_> {
-    /// Whether only a schema can tell the text of these bytes.
-    pub fn needs_schema(&self) -> bool {
+    /// Whether the page may show something other than these bytes as text or hex. A filter must decode them then.
+    pub fn needs_decoding(&self) -> bool {
+        match self.format {
+            RecordFormat::Json | RecordFormat::Text | RecordFormat::Hex => false,
+            RecordFormat::Detect => self.needs_schema() || self.may_be_envelope(),
+            _ => true,
+        }
+    }
+
+    fn may_be_envelope(&self) -> bool {
+        (self.is_value || self.part == Part::Key) && envelope::is_likely(self.bytes)
+    }
+
+    /// Whether only a schema of the registry can tell the text of these bytes.
+    fn needs_schema(&self) -> bool {
         match (self.format, self.bytes.first_chunk::<PREFIX_BYTES>()) {
             (RecordFormat::Schema, _) => true,
             (RecordFormat::Detect, _) if self.schema_header.is_some() => true,
@@ -114,6 +168,10 @@ pub(super) enum Content<'a> {
 pub(super) struct Decoded<'a> {
     pub content: Content<'a>,
     pub framed: Option<Framed>,
+    /// The format from which a decoder without a registry has made the JSON.
+    pub source: Option<RecordFormat>,
+    /// The message, if that format is `Protobuf`.
+    message: Option<Arc<ProtoMessage>>,
     /// The reason why the content is bytes against the format.
     pub fault: Option<Fault>,
 }
@@ -132,12 +190,26 @@ impl Fault {
     }
 }
 
-impl Decoded<'_> {
+impl<'a> Decoded<'a> {
+    fn plain(content: Content<'a>) -> Decoded<'a> {
+        Decoded { content, framed: None, source: None, message: None, fault: None }
+    }
+
+    fn failed(piece: Piece<'a>, fault: Fault) -> Decoded<'a> {
+        Decoded { fault: Some(fault), ..Decoded::plain(Content::Bytes(piece.bytes)) }
+    }
+
+    /// The schema that the JSON follows.
+    pub fn schema(&self) -> Option<&Schema> {
+        let uploaded = self.message.as_deref().map(ProtoMessage::schema);
+        self.framed.as_ref().map(Framed::schema).or(uploaded)
+    }
+
     /// Fails if the registry has failed. A filter or a download must not go on without it.
     pub fn or_fail(self) -> Result<Self, Failure> {
         match &self.fault {
             Some(Fault::Registry(reason)) => Err(Failure::unavailable(reason)
-                .remedy("Check the schema registry, or choose the format Text or Hex.")),
+                .remedy("Check the schema registry, or choose the decoder Text or Hex.")),
             _ => Ok(self),
         }
     }
@@ -153,10 +225,19 @@ pub(super) struct Decoder {
     /// The reasons for ids that the registry does not know, by topic, by whether they are of keys, and by their bytes.
     unknown: BTreeMap<(String, bool, Vec<u8>), String>,
     away: Option<(Instant, String)>,
+    envelopes: Envelopes,
+    /// The uploaded messages of keys and of values, or the reason why there is none.
+    messages: [Result<Arc<ProtoMessage>, String>; 2],
 }
 
 impl Decoder {
-    pub fn new(session: &Arc<Session>, formats: RecordFormats) -> Decoder {
+    pub fn new(session: &Arc<Session>, query: &RecordQuery) -> Decoder {
+        let (formats, none) = (query.formats, ProtoChoice::default());
+        let ProtoChoice { files, key, value } = query.protobuf.as_ref().unwrap_or(&none);
+        let messages = [(formats.key, key), (formats.value, value)].map(|(format, name)| {
+            let name = if format == RecordFormat::Protobuf { name.as_str() } else { "" };
+            ProtoMessage::new(files, name).map(Arc::new)
+        });
         let readers = |registry| [Part::Key, Part::Value].map(|it| RecordReader::new(registry, it));
         Decoder {
             formats,
@@ -165,14 +246,15 @@ impl Decoder {
             checked: BTreeMap::new(),
             unknown: BTreeMap::new(),
             away: None,
+            envelopes: Envelopes::new(),
+            messages,
         }
     }
 
     pub async fn decode<'a>(&mut self, piece: Piece<'a>) -> Decoded<'a> {
-        let plain = |content| Decoded { content, framed: None, fault: None };
-        let as_bytes = |fault| Decoded { fault: Some(fault), ..plain(Content::Bytes(piece.bytes)) };
         if !piece.needs_schema() {
-            return without_schema(piece).map_or_else(|it| as_bytes(Fault::Record(it)), plain);
+            let decoded = self.without_registry(piece);
+            return decoded.unwrap_or_else(|it| Decoded::failed(piece, Fault::Record(it)));
         }
         let is_guess = piece.format == RecordFormat::Detect && piece.schema_header.is_none();
         let read = self.open(piece).await.and_then(|framed| match framed.json() {
@@ -184,14 +266,56 @@ impl Decoder {
         });
         match read {
             Ok((framed, json)) => {
-                Decoded { framed: Some(framed), ..plain(Content::Json(json.into())) }
+                Decoded { framed: Some(framed), ..Decoded::plain(Content::Json(json.into())) }
             }
             // Binary keys and headers often only look as if they named a schema.
             Err(Fault::Record(_)) if is_guess && !piece.is_value => {
-                plain(Content::Bytes(piece.bytes))
+                Decoded::plain(Content::Bytes(piece.bytes))
             }
-            Err(fault) => as_bytes(fault),
+            Err(fault) => Decoded::failed(piece, fault),
         }
+    }
+
+    fn without_registry<'a>(&mut self, piece: Piece<'a>) -> Result<Decoded<'a>, String> {
+        let Piece { bytes, format, key, .. } = piece;
+        let converted = |source: RecordFormat, json: Cow<'a, str>| Decoded {
+            source: Some(source),
+            ..Decoded::plain(Content::Json(json))
+        };
+        let value = piece.is_value.then_some(bytes);
+        let json = match format {
+            RecordFormat::Short => i16::from_be_bytes(sized(bytes, "A Short")?).to_string(),
+            RecordFormat::Integer => i32::from_be_bytes(sized(bytes, "An Integer")?).to_string(),
+            RecordFormat::Long => i64::from_be_bytes(sized(bytes, "A Long")?).to_string(),
+            RecordFormat::Float => float(f32::from_be_bytes(sized(bytes, "A Float")?)),
+            RecordFormat::Double => float(f64::from_be_bytes(sized(bytes, "A Double")?)),
+            RecordFormat::Uuid => uuid(bytes)?,
+            RecordFormat::MessagePack => message_pack::to_json(bytes)?,
+            RecordFormat::ConsumerOffsets => internal::consumer_offsets(key, value)?,
+            RecordFormat::TransactionState => internal::transaction_state(key, value)?,
+            RecordFormat::Protobuf => {
+                let [keys, values] = &self.messages;
+                let message = if piece.is_value { values.clone()? } else { keys.clone()? };
+                let decoded = converted(format, message.decode(bytes)?.into());
+                return Ok(Decoded { message: Some(message), ..decoded });
+            }
+            RecordFormat::ConnectEnvelope => {
+                return Ok(converted(format, self.envelopes.payload(bytes)?));
+            }
+            RecordFormat::Detect if piece.may_be_envelope() => {
+                return match self.envelopes.payload(bytes) {
+                    Ok(payload) => Ok(converted(RecordFormat::ConnectEnvelope, payload)),
+                    Err(_) => Ok(Decoded::plain(guess(bytes))),
+                };
+            }
+            RecordFormat::Detect => return Ok(Decoded::plain(guess(bytes))),
+            RecordFormat::Json => return Ok(Decoded::plain(Content::Json(as_json(bytes)?.into()))),
+            RecordFormat::Text => return Ok(Decoded::plain(Content::Text(as_text(bytes)?))),
+            RecordFormat::Hex | RecordFormat::Schema => {
+                return Ok(Decoded::plain(Content::Bytes(bytes)));
+            }
+        };
+        Ok(converted(format, json.into()))
     }
 
     async fn open(&mut self, piece: Piece<'_>) -> Result<Framed, Fault> {
@@ -268,22 +392,24 @@ impl Decoder {
     }
 }
 
-fn without_schema(Piece { bytes, format, .. }: Piece<'_>) -> Result<Content<'_>, String> {
-    let text = || str::from_utf8(bytes).map_err(|error| format!("The bytes are no text: {error}"));
-    let json = |text| match serde_json::from_str::<IgnoredAny>(text) {
-        Ok(_) => Ok(Content::Json(Cow::Borrowed(text))),
-        Err(error) => Err(format!("The text is no JSON: {error}")),
-    };
+fn as_text(bytes: &[u8]) -> Result<&str, String> {
+    str::from_utf8(bytes).map_err(|error| format!("The bytes are not UTF-8 text: {error}"))
+}
+
+fn as_json(bytes: &[u8]) -> Result<&str, String> {
+    let text = as_text(bytes)?;
+    match serde_json::from_str::<IgnoredAny>(text) {
+        Ok(_) => Ok(text),
+        Err(error) => Err(format!("The text is not valid JSON: {error}")),
+    }
+}
+
+fn guess(bytes: &[u8]) -> Content<'_> {
     let may_be_json = |text: &str| text.trim_start().starts_with(['{', '[']);
-    match format {
-        RecordFormat::Json => json(text()?),
-        RecordFormat::Text => text().map(Content::Text),
-        RecordFormat::Hex | RecordFormat::Schema => Ok(Content::Bytes(bytes)),
-        RecordFormat::Detect => Ok(match show::guess(bytes, may_be_json, allows_control) {
-            Guess::Json(text) => Content::Json(text.into()),
-            Guess::Text(text) => Content::Text(text),
-            Guess::Bytes => Content::Bytes(bytes),
-        }),
+    match show::guess(bytes, may_be_json, allows_control) {
+        Guess::Json(text) => Content::Json(text.into()),
+        Guess::Text(text) => Content::Text(text),
+        Guess::Bytes => Content::Bytes(bytes),
     }
 }
 

@@ -13,7 +13,7 @@ use crate::calls::parse;
 use crate::failure::{Failure, Outcome};
 use crate::request::{Caller, Request};
 use crate::session::Session;
-use axum::body::Body;
+use axum::body::{Body, Bytes};
 use axum::extract::Query;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
@@ -25,6 +25,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 pub(super) const NAME: &str = "records/download";
+pub(super) const EXPORT: &str = "records/export";
 /// The reader hands its text on once it has so many bytes.
 const CHUNK_BYTES: usize = 64 << 10;
 /// The mark tells spreadsheets that the file is UTF-8.
@@ -34,6 +35,12 @@ const CSV_HEAD: &str = "\u{feff}partition,offset,timestamp,key,value,headers,err
 pub(super) struct Download {
     /// A [`RecordQuery`] as JSON.
     query: String,
+    kind: Kind,
+}
+
+#[derive(Deserialize)]
+struct Export {
+    query: RecordQuery,
     kind: Kind,
 }
 
@@ -49,11 +56,20 @@ enum Kind {
 
 pub(super) async fn download(caller: Caller, Query(input): Query<Download>) -> Outcome<Response> {
     let request = Request::new(caller, NAME, input.query.as_bytes())?;
-    request.read(answer(&request, &input)).await
+    let export = Export { query: parse(input.query.as_bytes())?, kind: input.kind };
+    request.read(answer(&request, export)).await
 }
 
-async fn answer(request: &Arc<Request>, input: &Download) -> Outcome<Response> {
-    let (query, kind): (RecordQuery, _) = (parse(input.query.as_bytes())?, input.kind);
+/// The same for a query with `.proto` files, which fit no URL. A form sends `export=JSON` as `text/plain`.
+pub(super) async fn export(caller: Caller, body: Bytes) -> Outcome<Response> {
+    let json = body.strip_prefix(b"export=").unwrap_or(&body[..]);
+    let request = Request::new(caller, EXPORT, json)?;
+    let export: Export = parse(json)?;
+    request.read(answer(&request, export)).await
+}
+
+async fn answer(request: &Arc<Request>, export: Export) -> Outcome<Response> {
+    let Export { query, kind } = export;
     let (media, ending) = match kind {
         Kind::Jsonl => ("application/x-ndjson", "jsonl"),
         Kind::Csv => ("text/csv; charset=utf-8", "csv"),
@@ -93,7 +109,7 @@ async fn write_all(
     out: Out<Vec<u8>>,
 ) -> Outcome<()> {
     let mut filter = Filter::new(query.filter.as_ref())?;
-    let mut decoder = Decoder::new(session, query.formats);
+    let mut decoder = Decoder::new(session, query);
     let mut scan = Scan::of_all(session, query, Pace::Bulk).await?;
     let mut chunk = Vec::from(if kind == Kind::Csv { CSV_HEAD } else { "" });
     let mut has_begun = false;

@@ -29,7 +29,7 @@ pub(super) struct RecordTally {
     records: u64,
     #[ts(type = "number")]
     pub bytes: usize,
-    /// The records that the filter could not judge, and the reason for the first of them.
+    /// The records that the filter could not evaluate, and the reason for the first of them.
     #[ts(type = "number")]
     unjudged: u64,
     reason: Option<String>,
@@ -59,8 +59,8 @@ impl Filter {
             Some(RecordFilter::Text(text)) => Some(Test::Text(Box::new(Needle::new(text)))),
             Some(RecordFilter::Sql(text)) => {
                 Some(Test::Sql(Condition::new(text).map_err(|error| {
-                    Failure::bad(format!("The condition has a mistake: {error}")).remedy(
-                        "Write it as after WHERE, such as: total > 100 AND address->city = 'Oslo'",
+                    Failure::bad(format!("Invalid condition: {error}")).remedy(
+                        "Write it like a WHERE clause, for example: total > 100 AND address->city = 'Oslo'",
                     )
                 })?))
             }
@@ -162,7 +162,7 @@ impl Needle {
         for piece in
             [formats.value(record), formats.key(record)].into_iter().chain(headers).flatten()
         {
-            let is_match = match piece.needs_schema() {
+            let is_match = match piece.needs_decoding() {
                 false => self.is_in(piece),
                 true => {
                     let decoded = decoder.decode(piece).await.or_fail()?;

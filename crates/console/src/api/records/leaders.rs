@@ -55,7 +55,7 @@ pub(super) fn require_same(before: TopicId, now: TopicId) -> Outcome<()> {
     if before == now {
         return Ok(());
     }
-    Err(created_again().remedy("Read it anew."))
+    Err(created_again().remedy("Reload the page."))
 }
 
 pub(super) fn created_again() -> Failure {

@@ -1,5 +1,7 @@
 //! The calls that show records: a page, the live view, and one record.
 
+use super::columns;
+use super::convert::protobuf::{self, ProtoFile, ProtoMessages};
 use super::decode::Decoder;
 use super::filter::{Filter, RecordTally};
 use super::leaders::require_same;
@@ -12,9 +14,8 @@ use super::worker::{self, Length, Out};
 use crate::calls::Items;
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
-use futures_util::StreamExt;
 use headwater_types::TopicId;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -145,15 +146,28 @@ pub(super) async fn live(session: Arc<Session>, query: RecordQuery) -> Outcome<I
 pub(super) async fn one(session: Arc<Session>, query: RecordQuery) -> Outcome<RecordRow> {
     let work = async move |session: &Arc<Session>, out: Out<RecordRow>| {
         let record = first(session, &query).await?;
-        let row =
-            RecordRow::new(&record, &mut Decoder::new(session, query.formats), IN_DETAIL).await;
+        let row = RecordRow::new(&record, &mut Decoder::new(session, &query), IN_DETAIL, &[]).await;
         out.send(row).await
     };
-    worker::start(session, Length::Short, work)
-        .await?
-        .next()
-        .await
-        .unwrap_or_else(|| Err(no_record()))
+    let items = worker::start(session, Length::Short, work).await?;
+    worker::only(items).await
+}
+
+#[derive(Deserialize, TS)]
+pub(super) struct ProtoUpload {
+    #[allow(dead_code, reason = "the route checks the permission on it")]
+    topic: String,
+    files: Vec<ProtoFile>,
+}
+
+/// The messages of uploaded files.
+pub(super) async fn messages(session: Arc<Session>, input: ProtoUpload) -> Outcome<ProtoMessages> {
+    let files = input.files;
+    let work = async move |_: &Arc<Session>, out: Out<ProtoMessages>| {
+        out.send(protobuf::messages(&files)?).await
+    };
+    let items = worker::start(session, Length::Short, work).await?;
+    worker::only(items).await
 }
 
 pub(super) async fn first(session: &Session, query: &RecordQuery) -> Outcome<Record> {
@@ -177,6 +191,7 @@ struct Reader {
     decoder: Decoder,
     filter: Filter,
     has_filter: bool,
+    columns: Vec<String>,
 }
 
 impl Reader {
@@ -184,7 +199,9 @@ impl Reader {
         let (filter, has_filter) = (Filter::new(query.filter.as_ref())?, query.filter.is_some());
         let scan =
             Scan::new(session, query, id, if has_filter { Pace::Bulk } else { Pace::Glance });
-        Ok(Reader { scan, decoder: Decoder::new(session, query.formats), filter, has_filter })
+        let columns = query.columns.clone().unwrap_or_default();
+        columns::check(&columns)?;
+        Ok(Reader { scan, decoder: Decoder::new(session, query), filter, has_filter, columns })
     }
 
     /// The partitions that had no leader at the start, or have lost it since.
@@ -246,7 +263,7 @@ impl Reader {
             if stretch.matches.len() == rows_max {
                 stretch.matches.pop_front();
             }
-            let row = RecordRow::new(record, &mut self.decoder, IN_LIST).await;
+            let row = RecordRow::new(record, &mut self.decoder, IN_LIST, &self.columns).await;
             stretch.matches.push_back((record.offset(), record.timestamp(), row));
         }
         if !pager.is_backward() && stretch.matches.len() == rows_max {

@@ -2,6 +2,7 @@
 
 use super::decode::from_hex;
 use super::leaders::Leaders;
+use super::sample::RecordSample;
 use crate::api::internal_topics;
 use crate::calls::{Long, Named};
 use crate::failure::{Failure, Outcome};
@@ -11,7 +12,9 @@ use headwater_client::ErrorCode;
 use headwater_client::acl::Operation;
 use headwater_formats::framing::SchemaId;
 use headwater_producer::{Header, ProduceError, Producer, ProducerConfig, Record};
-use headwater_registry_client::{Deleted, RecordWriter, RegistryClient, RegistryError, Version};
+use headwater_registry_client::{
+    Deleted, RecordWriter, Registered, RegistryClient, RegistryError, Version,
+};
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -78,15 +81,7 @@ pub(super) async fn produce(session: Arc<Session>, input: NewRecord) -> Outcome<
         .iter()
         .map(|(name, value)| Header { key: name.as_bytes(), value: value.as_deref() });
     let headers: Vec<_> = headers.collect();
-    let mut config = ProducerConfig::new(
-        session.config.client.get("bootstrap.servers").map_or("", String::as_str),
-    );
-    config.linger = Duration::ZERO;
-    config.request_bytes_max = RECORD_BYTES_MAX;
-    config.delivery_timeout = DELIVERY_TIME_MAX;
-    (config.request_timeout, config.block_max) = (REQUEST_TIME_MAX, REQUEST_TIME_MAX);
-    let producer = Producer::on(session.admin.client().with_own_connections(), config)
-        .map_err(Failure::unavailable)?;
+    let producer = producer(&session)?;
     let record = Record {
         partition: input.partition,
         key: key.as_deref(),
@@ -95,6 +90,18 @@ pub(super) async fn produce(session: Arc<Session>, input: NewRecord) -> Outcome<
     };
     let place = producer.send(record).await.map_err(refusal)?.await.map_err(refusal)?;
     Ok(ProducedRecord { partition: place.partition, offset: place.offset.map(|it| Long(it.0)) })
+}
+
+pub(super) fn producer(session: &Session) -> Outcome<Producer> {
+    let mut config = ProducerConfig::new(
+        session.config.client.get("bootstrap.servers").map_or("", String::as_str),
+    );
+    config.linger = Duration::ZERO;
+    config.request_bytes_max = RECORD_BYTES_MAX;
+    config.delivery_timeout = DELIVERY_TIME_MAX;
+    (config.request_timeout, config.block_max) = (REQUEST_TIME_MAX, REQUEST_TIME_MAX);
+    Producer::on(session.admin.client().with_own_connections(), config)
+        .map_err(Failure::unavailable)
 }
 
 async fn encode(
@@ -108,7 +115,7 @@ async fn encode(
         NewPayload::Text { text } => Ok(text.into_bytes()),
         NewPayload::Json { text } => match serde_json::from_str::<IgnoredAny>(&text) {
             Ok(_) => Ok(text.into_bytes()),
-            Err(error) => Err(format!("is no JSON: {error}")),
+            Err(error) => Err(format!("is not valid JSON: {error}")),
         },
         NewPayload::Hex { text } => {
             from_hex(&text).ok_or_else(|| "must be pairs of hex digits".to_owned())
@@ -119,7 +126,7 @@ async fn encode(
             let writer =
                 RecordWriter::with_id_in(registry(session)?, subject, id, message.as_deref()).await;
             let bytes = writer.map_err(registry_failure)?.encode_json(text.as_bytes());
-            bytes.map_err(|error| format!("does not fit its schema: {error}"))
+            bytes.map_err(|error| format!("does not match its schema: {error}"))
         }
     };
     bytes.map(Some).map_err(|fault| Failure::bad(format!("{part} {fault}")))
@@ -148,12 +155,26 @@ pub(super) struct SubjectForTopic {
 
 /// The id of the latest schema of one of the [`subjects`].
 pub(super) async fn schema_id(session: Arc<Session>, input: SubjectForTopic) -> Outcome<i32> {
+    Ok(latest(&session, input).await?.id)
+}
+
+/// A sample record for that schema.
+pub(super) async fn sample(session: Arc<Session>, input: SubjectForTopic) -> Outcome<RecordSample> {
+    let latest = latest(&session, input).await?;
+    let schema = registry(&session)?.parse(&latest.subject, &latest.definition).await;
+    let schema = schema.map_err(registry_failure)?;
+    let sample = tokio::task::spawn_blocking(move || super::sample::of(&schema)).await;
+    let sample = sample.map_err(Failure::unavailable)?;
+    sample.map_err(|reason| Failure::bad(format!("Cannot make a sample for this schema: {reason}")))
+}
+
+async fn latest(session: &Arc<Session>, input: SubjectForTopic) -> Outcome<Registered> {
     let SubjectForTopic { topic, subject } = input;
-    if !subjects(Arc::clone(&session), Named { name: topic }).await?.contains(&subject) {
+    if !subjects(Arc::clone(session), Named { name: topic }).await?.contains(&subject) {
         return Err(Failure::missing(format!("There is no subject {subject} to choose")));
     }
-    let latest = registry(&session)?.version(&subject, Version::Latest, Deleted::Hidden).await;
-    Ok(latest.map_err(registry_failure)?.id)
+    let latest = registry(session)?.version(&subject, Version::Latest, Deleted::Hidden).await;
+    latest.map_err(registry_failure)
 }
 
 fn registry(session: &Session) -> Outcome<&RegistryClient> {
@@ -167,11 +188,11 @@ fn registry_failure(error: RegistryError) -> Failure {
     if error.is_retriable() { Failure::unavailable(error) } else { Failure::bad(error) }
 }
 
-fn refusal(error: ProduceError) -> Failure {
+pub(super) fn refusal(error: ProduceError) -> Failure {
     let failure = match error.error_code() {
         Some(ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed) => {
             return Failure::forbidden(&error)
-                .remedy("Ask an administrator for the permission WRITE on the topic.");
+                .remedy("Ask an administrator for the WRITE permission on the topic.");
         }
         _ if error.is_unreachable() => Failure::unavailable(&error),
         _ => Failure::bad(&error),

@@ -1,5 +1,6 @@
 //! The question of a page or a download, and the offsets that it covers.
 
+use super::convert::protobuf::ProtoChoice;
 use super::decode::RecordFormats;
 use super::filter::RecordFilter;
 use super::leaders::{Leaders, after_loss, created_again};
@@ -40,6 +41,12 @@ pub(super) struct RecordQuery {
     pub is_committed_only: bool,
     pub filter: Option<RecordFilter>,
     pub formats: RecordFormats,
+    /// The files and messages for the format `Protobuf`.
+    #[ts(optional)]
+    pub protobuf: Option<ProtoChoice>,
+    /// The fields to show as columns.
+    #[ts(optional)]
+    pub columns: Option<Vec<String>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Deserialize, TS)]
@@ -53,12 +60,27 @@ pub(super) enum RecordStart {
 }
 
 impl RecordQuery {
+    /// The query for all records of a topic.
+    pub fn whole(topic: &str, is_committed_only: bool) -> RecordQuery {
+        RecordQuery {
+            topic: topic.to_owned(),
+            partition: None,
+            start: RecordStart::Oldest,
+            cursor: None,
+            is_committed_only,
+            filter: None,
+            formats: RecordFormats::default(),
+            protobuf: None,
+            columns: None,
+        }
+    }
+
     pub async fn span(&self, session: &Session) -> Outcome<Span> {
         let (topic, wanted) = self.cursor.as_deref().map(parse_cursor).transpose()?.unzip();
         let Leaders { id, mut partitions, offline } =
             Leaders::of(&session.admin, &self.topic, self.partition).await?;
         if topic.flatten().is_some_and(|before| before != id) {
-            return Err(created_again().remedy("Begin again at the first page."));
+            return Err(created_again().remedy("Go back to the first page."));
         }
         partitions.retain(|it| wanted.as_ref().is_none_or(|wanted| wanted.contains_key(it)));
         let is_open = wanted.as_ref().is_none_or(|it| it.values().any(|it| it.end == OPEN_END));
@@ -147,7 +169,7 @@ fn parse_cursor(text: &str) -> Outcome<(Option<TopicId>, Ranges)> {
         None => (Some(None), text),
     };
     id.zip(ranges.split('_').map(one).collect()).ok_or_else(|| {
-        Failure::bad("The address names no valid offsets").remedy("Go back to the first page.")
+        Failure::bad("The address has invalid offsets").remedy("Go back to the first page.")
     })
 }
 

@@ -53,6 +53,16 @@ impl Record {
     pub fn header(&self, name: &str) -> Option<&[u8]> {
         self.read.header(name)
     }
+
+    /// The text of the last header with this name.
+    pub fn last_text(&self, name: &str) -> Option<&str> {
+        str::from_utf8(self.headers().filter(|it| it.key == name.as_bytes()).last()?.value?).ok()
+    }
+
+    /// Whether [`Record::value`] differs from the stored bytes.
+    pub fn has_secrets(&self) -> bool {
+        self.masked.is_some()
+    }
 }
 
 /// The value with its secrets masked. Gives `None` if it has none.

@@ -1,10 +1,13 @@
 //! A record as the page gets it. The server cuts long texts, so that no record can freeze the page.
 
-use super::decode::{Content, Decoder, Piece, RecordFormat};
+use super::columns;
+use super::decode::{Content, Decoded, Decoder, Piece, RecordFormat};
 use super::record::Record;
+use super::resend::ERROR_TOPIC;
 use crate::calls::Long;
 use headwater_formats::framing::SchemaId;
 use headwater_formats::internal::show::to_hex;
+use headwater_formats::json::scan::Scanner;
 use serde::Serialize;
 use ts_rs::TS;
 
@@ -23,6 +26,7 @@ pub(super) const IN_DETAIL: Room =
     Room { text_bytes: 128 << 10, headers: 100, header_bytes: 4 << 10 };
 /// A reason may quote a record.
 const REASON_BYTES_MAX: usize = 400;
+const TOPIC_BYTES_MAX: usize = 249;
 
 #[derive(Clone, Serialize, TS)]
 pub(super) struct RecordRow {
@@ -34,6 +38,10 @@ pub(super) struct RecordRow {
     headers: Vec<(String, Option<RecordText>)>,
     /// Whether `headers` lacks a header or a part of a name.
     lacks_headers: bool,
+    /// The field of each of the query's columns, if the record has it.
+    fields: Vec<Option<RecordText>>,
+    /// The original topic of a dead letter.
+    origin: Option<String>,
 }
 
 #[derive(Clone, Serialize, TS)]
@@ -48,6 +56,8 @@ pub(super) struct RecordText {
     /// The reason why the text is hex.
     problem: Option<String>,
     pub schema: Option<RecordSchema>,
+    /// The format from which a decoder without a registry has made the JSON.
+    source: Option<RecordFormat>,
 }
 
 #[derive(Clone, Serialize, TS)]
@@ -61,7 +71,12 @@ pub(super) struct RecordSchema {
 }
 
 impl RecordRow {
-    pub async fn new(record: &Record, decoder: &mut Decoder, room: Room) -> RecordRow {
+    pub async fn new(
+        record: &Record,
+        decoder: &mut Decoder,
+        room: Room,
+        columns: &[String],
+    ) -> RecordRow {
         let formats = decoder.formats;
         let (mut headers, mut lacks_headers) =
             (Vec::new(), record.headers().nth(room.headers).is_some());
@@ -70,14 +85,42 @@ impl RecordRow {
             let name = String::from_utf8_lossy(name.get(..room.header_bytes).unwrap_or(name));
             headers.push((name.into_owned(), text(piece, decoder, room.header_bytes).await));
         }
+        let mut fields = vec![None; columns.len()];
+        let mut texts = [None, None];
+        let pieces = [("key.", formats.key(record)), ("value.", formats.value(record))];
+        for ((prefix, piece), text) in pieces.into_iter().zip(&mut texts) {
+            let Some(piece) = piece else { continue };
+            let decoded = decoder.decode(piece).await;
+            for (column, field) in columns.iter().zip(&mut fields) {
+                if let (Some(path), Content::Json(json)) =
+                    (column.strip_prefix(prefix), &decoded.content)
+                {
+                    *field =
+                        columns::find(json, path).map(|it| RecordText::field(it, room.text_bytes));
+                }
+            }
+            *text = Some(RecordText::new(piece, decoded, room.text_bytes));
+        }
+        for (column, field) in columns.iter().zip(&mut fields) {
+            if let Some(name) = column.strip_prefix("headers.") {
+                let last = formats.headers(record).filter(|it| it.0 == name.as_bytes()).last();
+                *field = text(last.and_then(|it| it.1), decoder, room.text_bytes).await;
+            }
+        }
+        let [key, value] = texts;
         RecordRow {
             partition: record.partition(),
             offset: Long(record.offset()),
             timestamp: Long(record.timestamp()),
-            key: text(formats.key(record), decoder, room.text_bytes).await,
-            value: text(formats.value(record), decoder, room.text_bytes).await,
+            key,
+            value,
             headers,
             lacks_headers,
+            fields,
+            origin: record
+                .last_text(ERROR_TOPIC)
+                .filter(|it| (1..=TOPIC_BYTES_MAX).contains(&it.len()))
+                .map(str::to_owned),
         }
     }
 }
@@ -88,22 +131,56 @@ async fn text(
     bytes_max: usize,
 ) -> Option<RecordText> {
     let piece = piece?;
-    let decoded = decoder.decode(piece).await;
-    let (format, text, is_cut) = match &decoded.content {
-        Content::Json(text) => (RecordFormat::Json, cut(text, bytes_max), text.len() > bytes_max),
-        Content::Text(text) => (RecordFormat::Text, cut(text, bytes_max), text.len() > bytes_max),
-        Content::Bytes(bytes) => {
-            let shown = bytes.get(..bytes_max / 2).unwrap_or(bytes);
-            (RecordFormat::Hex, to_hex(shown), shown.len() < bytes.len())
+    Some(RecordText::new(piece, decoder.decode(piece).await, bytes_max))
+}
+
+impl RecordText {
+    fn new(piece: Piece<'_>, decoded: Decoded<'_>, bytes_max: usize) -> RecordText {
+        let (format, text, is_cut) = match &decoded.content {
+            Content::Json(text) => {
+                (RecordFormat::Json, cut(text, bytes_max), text.len() > bytes_max)
+            }
+            Content::Text(text) => {
+                (RecordFormat::Text, cut(text, bytes_max), text.len() > bytes_max)
+            }
+            Content::Bytes(bytes) => {
+                let shown = bytes.get(..bytes_max / 2).unwrap_or(bytes);
+                (RecordFormat::Hex, to_hex(shown), shown.len() < bytes.len())
+            }
+        };
+        let schema = decoded.framed.map(|framed| RecordSchema {
+            id: if let SchemaId::Id(id) = framed.id() { Some(id) } else { None },
+            name: framed.schema().name().map(str::to_owned),
+            kind: Some(framed.schema_type().to_string()),
+        });
+        let problem = decoded.fault.map(|fault| cut(fault.reason(), REASON_BYTES_MAX));
+        RecordText {
+            format,
+            text,
+            is_cut,
+            bytes: piece.bytes.len(),
+            problem,
+            schema,
+            source: decoded.source,
         }
-    };
-    let schema = decoded.framed.map(|framed| RecordSchema {
-        id: if let SchemaId::Id(id) = framed.id() { Some(id) } else { None },
-        name: framed.schema().name().map(str::to_owned),
-        kind: Some(framed.schema_type().to_string()),
-    });
-    let problem = decoded.fault.map(|fault| cut(fault.reason(), REASON_BYTES_MAX));
-    Some(RecordText { format, text, is_cut, bytes: piece.bytes.len(), problem, schema })
+    }
+
+    /// A part of valid JSON. A string loses its quotes.
+    fn field(json: &str, bytes_max: usize) -> RecordText {
+        let string = json.starts_with('"').then(|| Scanner::new(json).string().ok()).flatten();
+        let format = if string.is_some() { RecordFormat::Text } else { RecordFormat::Json };
+        let text = string.as_deref().unwrap_or(json);
+        let (is_cut, bytes) = (text.len() > bytes_max, text.len());
+        RecordText {
+            format,
+            text: cut(text, bytes_max),
+            is_cut,
+            bytes,
+            problem: None,
+            schema: None,
+            source: None,
+        }
+    }
 }
 
 fn cut(text: &str, bytes_max: usize) -> String {

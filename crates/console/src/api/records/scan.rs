@@ -170,8 +170,10 @@ impl Scan {
         let stalled = self.left.keys().next().filter(|_| self.waited > STALL_MAX);
         let Some(partition) = stalled else { return Ok(()) };
         let seconds = STALL_MAX.as_secs();
-        Err(Failure::unavailable(format!("Partition {partition} gave no records for {seconds} s"))
-            .remedy("Check its leader, or choose another partition."))
+        Err(Failure::unavailable(format!(
+            "Partition {partition} returned no records for {seconds} s"
+        ))
+        .remedy("Check its leader, or choose another partition."))
     }
 }
 
@@ -180,7 +182,7 @@ fn failure(error: ConsumerError) -> Failure {
         ConsumerError::Refused(refusal) => AdminError::Refused(refusal).into(),
         ConsumerError::Call(error) => error.into(),
         ConsumerError::Damaged { .. } => {
-            Failure::unavailable(error).remedy("Read from an offset behind that batch.")
+            Failure::unavailable(error).remedy("Read from an offset after that batch.")
         }
         _ => Failure::unavailable(error),
     }

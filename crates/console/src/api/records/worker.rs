@@ -34,10 +34,18 @@ impl<T> Out<T> {
     pub async fn send(&self, item: T) -> Outcome<()> {
         // If the page has left, `start` drops the work at its next wait.
         tokio::time::timeout(self.patience, self.sender.send(item)).await.map(drop).map_err(|_| {
-            Failure::unavailable("The reading has ended, because the client took no more records")
+            Failure::unavailable("The read timed out, because the client stopped receiving records")
                 .remedy("Start it again.")
         })
     }
+}
+
+/// The item of a reading that has only one.
+pub(super) async fn only<T>(mut items: Items<T>) -> Outcome<T> {
+    items
+        .next()
+        .await
+        .unwrap_or_else(|| Err(Failure::unavailable("The read ended without a result")))
 }
 
 /// Starts `work`. It ends when the caller drops the items, or when the login ends. Unless it has succeeded, the last
@@ -50,7 +58,7 @@ pub(super) async fn start<T: Send + 'static>(
     static SHORT: Semaphore = Semaphore::const_new(READINGS_MAX);
     static LONG: Semaphore = Semaphore::const_new(READINGS_MAX);
     let (places, kind) = match length {
-        Length::Short => (&SHORT, "readings"),
+        Length::Short => (&SHORT, "reads"),
         Length::Long => (&LONG, "filters, downloads and live views"),
     };
     let Ok(Ok(place)) = tokio::time::timeout(WAIT_MAX, places.acquire()).await else {

@@ -106,9 +106,13 @@ impl Condition {
             };
             value.map_err(|_| {
                 format!(
-                    "{} is no {}",
+                    "{} is not {}",
                     slot.name,
-                    if ty.is_number() { "number" } else { ty.base_name() }
+                    if ty.is_number() {
+                        "a number".to_owned()
+                    } else {
+                        format!("of type {}", ty.base_name())
+                    }
                 )
             })
         });
@@ -118,7 +122,7 @@ impl Condition {
 
 async fn open<'a>(piece: Piece<'a>, decoder: &mut Decoder) -> Outcome<Part<'a>> {
     if matches!(piece.format, RecordFormat::Detect | RecordFormat::Json)
-        && !piece.needs_schema()
+        && !piece.needs_decoding()
         && let Ok(json) = str::from_utf8(piece.bytes)
         && let Some(members) = object::split(json)
     {
@@ -131,7 +135,7 @@ fn find<'a>(
     part: Option<&'a Part<'_>>,
     slot: &Slot,
 ) -> Result<(Found<'a>, Option<SqlType>), String> {
-    let Decoded { content, framed, fault } = match part {
+    let decoded = match part {
         None => return Ok((Found::Nothing, None)),
         Some(Part::Object(whole, members)) => {
             let text =
@@ -149,15 +153,15 @@ fn find<'a>(
         }
         Some(Part::Other(decoded)) => decoded,
     };
-    if let Some(fault) = fault {
+    if let Some(fault) = &decoded.fault {
         return Err(fault.reason().to_owned());
     }
-    let (text, ty) = match content {
+    let (text, ty) = match &decoded.content {
         Content::Json(whole) => {
             let Some(text) = json::find(whole, &slot.path).map_err(|it| it.to_string())? else {
                 return Ok((Found::Nothing, None));
             };
-            let schema = framed.as_ref().filter(|_| text.starts_with('"')).map(|it| it.schema());
+            let schema = decoded.schema().filter(|_| text.starts_with('"'));
             let declared = schema.and_then(|schema| json::declared(schema, &slot.path, text));
             return Ok((Found::Json(text), declared.or_else(|| json::type_of(text, 0))));
         }

@@ -154,7 +154,7 @@ fn holds_numbers(ty: &SqlType) -> bool {
 
 fn on_bytes(Slot { name, .. }: &Slot) -> SqlError {
     SqlError::new(format!(
-        "{name} holds bytes, which are no number. Compare it with the text that the page shows, in quotes and \
+        "{name} holds bytes, which are not a number. Compare it with the text that the page shows, in quotes and \
          without spaces. In hex, the 32-bit number 42 is '0000002a'."
     ))
 }

@@ -3,12 +3,14 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { useRead } from "../../api";
 import { bytes, time } from "../../format";
-import type { RecordQuery, RecordRow, RecordText } from "../../types";
+import { onTopic } from "../../permissions";
+import type { RecordFormat, RecordQuery, RecordRow, RecordText } from "../../types";
 import { Action, Dialog } from "../../ui/action";
 import { Badge } from "../../ui/layout";
 import { Loaded } from "../../ui/states";
+import { Download } from "./download";
 import { ProduceForm, draftOf } from "./produce";
-import { download } from "./query";
+import { DECODERS, downloadUrl } from "./query";
 import { Brief, Whole } from "./text";
 
 const KINDS: Record<string, string> = { AVRO: "Avro", PROTOBUF: "Protobuf", JSON: "JSON Schema", json: "JSON", text: "Text", hex: "Hex" };
@@ -25,7 +27,14 @@ interface Props {
 export function Detail({ query, record, partitions, address, closed }: Props): JSX.Element {
   const reading = useRead("records/one", query);
   const [partition, offset] = record.split("-");
-  const draft = reading.data && draftOf(reading.data);
+  // The form cannot encode the JSON of most decoders, so it gets the record as it is stored.
+  const { key, value } = reading.data ?? {};
+  const stored = (of: RecordText | null | undefined, format: RecordFormat): RecordFormat => (!of?.source ? format : of.source === "connect_envelope" ? "json" : "hex");
+  const formats = { ...query.formats, key: stored(key, query.formats.key), value: stored(value, query.formats.value) };
+  const isConverted = !!(key?.source || value?.source);
+  const original = useRead("records/one", isConverted ? { ...query, formats } : null);
+  const repeated = (isConverted ? original : reading).data;
+  const draft = repeated && draftOf(repeated);
   return (
     <Dialog title={`Offset ${offset ?? "?"} of partition ${partition}`} closed={closed}>
       <div class="stack record-detail">
@@ -34,12 +43,12 @@ export function Detail({ query, record, partitions, address, closed }: Props): J
           {(row) => (
             <>
               <div class="muted">{row.timestamp === "-1" ? "No timestamp" : `${time(row.timestamp)} · timestamp ${row.timestamp}`}</div>
-              <Part title="Key" of={row.key} none="null" whole={download(query, "key")} />
-              <Part title="Value" of={row.value} none="tombstone" whole={download(query, "value")} />
+              <Part title="Key" of={row.key} none="null" whole={downloadUrl(query, "key")} />
+              <Part title="Value" of={row.value} none="tombstone" whole={downloadUrl(query, "value")} />
               <Headers row={row} />
               <div class="row">
-                {draft && <Action label="Produce again"><ProduceForm topic={query.topic} partitions={partitions} draft={draft} /></Action>}
-                <a class="button" download href={download(query, "jsonl")}>Download as JSON</a>
+                {draft && <Action label="Produce again" needs={onTopic("WRITE", query.topic)}><ProduceForm topic={query.topic} partitions={partitions} draft={draft} /></Action>}
+                <Download query={query} kind="jsonl" label="Download as JSON" />
                 <Copy label="Copy address" text={address} />
               </div>
             </>
@@ -62,7 +71,7 @@ function Part({ title, of, none, whole }: { title: string; of: RecordText | null
       <div class="row">
         <h3>{title}</h3>
         {!hasText && <Brief of={of} none={none} />}
-        {hasText && <Badge>{KINDS[of.schema?.kind ?? of.format]}</Badge>}
+        {hasText && <Badge>{of.source ? DECODERS[of.source] : KINDS[of.schema?.kind ?? of.format]}</Badge>}
         {hasText && <span class="muted">{bytes(of.bytes)}{of.schema?.id != null && ` · schema ${of.schema.id}`}</span>}
         {hasText && <a download href={whole}>Download the bytes</a>}
       </div>

@@ -16,6 +16,8 @@ interface Payload {
   /** The chosen subject. Without one, the schema of the shown record counts, or else the topic's own subject. */
   subject?: string;
   shown?: { id: number; message: string | null };
+  /** Until the user types, an empty payload with a schema shows a sample. */
+  isTyped?: boolean;
 }
 
 interface Draft {
@@ -43,11 +45,11 @@ export function draftOf(row: RecordRow): Draft | undefined {
 }
 
 function fault({ format, text }: Payload): string | undefined {
-  if (format === "hex" && !/^([0-9a-f]{2})*$/i.test(text.replace(/\s/g, ""))) return "Write pairs of hex digits.";
+  if (format === "hex" && !/^([0-9a-f]{2})*$/i.test(text.replace(/\s/g, ""))) return "Enter pairs of hex digits.";
   try {
     if (format === "json" || format === "schema") JSON.parse(text);
   } catch (error) {
-    return text ? `This is no JSON: ${(error as Error).message}` : "Write JSON.";
+    return text ? `Invalid JSON: ${(error as Error).message}` : "Enter JSON.";
   }
 }
 
@@ -68,26 +70,31 @@ function usePart(topic: string, title: "Key" | "Value", first: Payload | undefin
   const subjects = useRead("records/subjects", registry ? { name: topic } : null);
   const own = subjects.data?.find((it) => it === `${topic}-${title.toLowerCase()}`);
   // The readers of a topic with a schema would fail at a plain text.
-  const part: Payload = edited ?? (own ? { format: "schema", text: "" } : title === "Key" ? NULL : { format: "text", text: "" });
-  const isSchema = part.format === "schema";
-  const subject = part.subject ?? (part.shown ? "" : (own ?? ""));
+  const chosen: Payload = edited ?? (own ? { format: "schema", text: "" } : title === "Key" ? NULL : { format: "text", text: "" });
+  const isSchema = chosen.format === "schema";
+  const subject = chosen.subject ?? (chosen.shown ? "" : (own ?? ""));
+  const sample = useRead("records/sample", isSchema && subject ? { topic, subject } : null);
+  const isSample = !chosen.text && !chosen.isTyped;
+  const part = isSample && sample.data ? { ...chosen, text: indented(sample.data.text) } : chosen;
+  const sampleProblem = isSample && (sample.error?.message ?? (sample.data?.problem && `Edit this sample, because it does not match the schema yet: ${sample.data.problem}`));
   const latest = useRead("records/schema-id", isSchema && subject ? { topic, subject } : null);
   const schema = subject ? (latest.data === undefined ? undefined : { id: latest.data, message: null }) : part.shown;
   const formats: (readonly [Payload["format"], string])[] = [
     ...PLAIN,
-    ...(registry ? [["schema", "By a schema"] as const] : []),
+    ...(registry ? [["schema", "Schema registry"] as const] : []),
     ["null", title === "Key" ? "No key" : "Tombstone"],
   ];
   const unchosen: [string, string] = ["", part.shown ? `Schema ${part.shown.id}` : "Choose a subject"];
   const isNull = part.format === "null";
-  const type = (text: string): void => setPart({ ...part, text, format: isNull ? "text" : part.format });
-  const hint = isNull && title === "Value" ? "A tombstone deletes its key from a compacted topic." : fault(part);
+  const type = (text: string): void => setPart({ ...chosen, text, isTyped: true, format: isNull ? "text" : part.format });
+  const hint = isNull && title === "Value" ? "A tombstone deletes its key from a compacted topic." : sampleProblem || (fault(part) ?? (isSample && isSchema && "A sample for the schema."));
   const fields = (
     <div class="record-part">
-      <Field label={title} lines={title === "Key" ? 1 : 7} value={isNull ? "" : part.text} set={type} placeholder={isNull ? "null" : ""} error={part.text ? fault(part) : null} hint={hint} />
+      <Field label={title} lines={title === "Value" ? 7 : isSchema ? 3 : 1} value={isNull ? "" : part.text} set={type} placeholder={isNull ? "null" : ""} error={part.text ? fault(part) : null} hint={hint} />
       <div class="stack">
-        <Choice label={`${title} format`} value={part.format} set={(format) => setPart({ ...part, format })} options={formats} />
-        {isSchema && <Choice label={`${title} subject`} value={subject} set={(subject) => setPart({ ...part, subject })} options={[unchosen, ...(subjects.data ?? [])]} error={(subjects.error ?? latest.error)?.message} hint={subject && "Its latest version encodes the JSON."} />}
+        <Choice label={`${title} format`} value={part.format} set={(format) => setPart({ ...chosen, format })} options={formats} />
+        {isSchema && <Choice label={`${title} subject`} value={subject} set={(subject) => setPart({ ...chosen, subject })} options={[unchosen, ...(subjects.data ?? [])]} error={(subjects.error ?? latest.error)?.message} hint={subject && "Its latest version encodes the JSON."} />}
+        {sample.data && !isSample && <button type="button" aria-label={`Use a sample ${title.toLowerCase()}`} onClick={() => setPart({ ...chosen, text: "", isTyped: false })}>Use a sample</button>}
       </div>
     </div>
   );
@@ -125,7 +132,7 @@ export function ProduceForm({ topic, partitions, draft }: { topic: string; parti
         );
       })}
       <div class="record-controls">
-        <Choice label="Partition" value={partition} set={setPartition} options={partitionOptions(partitions, "By the key")} />
+        <Choice label="Partition" value={partition} set={setPartition} options={partitionOptions(partitions, "By key")} />
         <button type="button" onClick={() => setHeaders([...headers, ["", { format: "text", text: "" }]])}>Add a header</button>
       </div>
     </Form>

@@ -7,8 +7,10 @@ import { count, counted } from "../../format";
 import type { RecordPage, RecordQuery, RecordRow, RecordTally, Streams } from "../../types";
 import { Badge } from "../../ui/layout";
 import { Empty, Problem } from "../../ui/states";
+import { Columns } from "./columns";
+import { Download } from "./download";
 import { Doubts, Rows, readText } from "./list";
-import { download } from "./query";
+import { type Selection, idOf } from "./resend";
 
 const LIVE_ROWS_MAX = 100;
 
@@ -16,6 +18,8 @@ interface Props {
   query: RecordQuery;
   addressOf: (record: string) => string;
   retry: () => void;
+  selection?: Selection;
+  setColumns: (columns: string[]) => void;
 }
 
 type Run = { phase: "running" | "done" | "cancelled"; error?: Failed; cancel: () => void };
@@ -36,18 +40,22 @@ function useStream<N extends "records" | "records/live">(name: N, query: RecordQ
   return { ...state, cancel: () => running.abort() };
 }
 
-function Bar({ query, offline, children }: { query: RecordQuery; offline: number[]; children: ComponentChildren }): JSX.Element {
+function Bar({ query, offline, rows, setColumns, children }: Pick<Props, "query" | "setColumns"> & { offline: number[]; rows: RecordRow[]; children: ComponentChildren }): JSX.Element {
   const all = { ...query, cursor: null };
+  const sample = rows.find((it) => it.value?.format === "json") ?? rows[0];
   return (
     <div class="record-bar">
       <div class="row">{children}</div>
-      {offline.length === 0 && (
-        <div class="row">
-          <span class="muted">Download all{query.filter && " matches"}</span>
-          <a class="button" download href={download(all, "jsonl")}>JSON lines</a>
-          <a class="button" download href={download(all, "csv")}>CSV</a>
-        </div>
-      )}
+      <div class="row">
+        {sample && <Columns query={query} record={idOf(sample)} set={setColumns} />}
+        {offline.length === 0 && (
+          <>
+            <span class="muted">Download all{query.filter && " matches"}</span>
+            <Download query={all} kind="jsonl" label="JSON lines" />
+            <Download query={all} kind="csv" label="CSV" />
+          </>
+        )}
+      </div>
     </div>
   );
 }
@@ -63,13 +71,13 @@ function Offline({ topic, partitions }: { topic: string; partitions: number[] })
   );
 }
 
-export function Paged({ query, addressOf, retry, turn }: Props & { turn: (cursor: string) => void }): JSX.Element {
+export function Paged({ query, addressOf, retry, selection, setColumns, turn }: Props & { turn: (cursor: string) => void }): JSX.Element {
   const [page, setPage] = useState<RecordPage>();
   const { phase, error, cancel } = useStream("records", query, setPage);
   const rows = page?.rows ?? [];
   const offline = page?.offline ?? [];
   const found = query.filter ? `${count(rows.length)} ${rows.length === 1 ? "match" : "matches"}` : counted(rows.length, "record");
-  const order = query.start === "newest" ? "newest first" : "oldest first";
+  const order = query.start === "newest" ? "latest first" : "earliest first";
   const read = page && query.filter ? ` · ${readText(page.tally)} · ${Math.floor(page.share * 100)}% of the offsets` : "";
   const isPlain = !query.filter && !query.cursor && typeof query.start === "string";
   const turns = phase !== "running" && (page?.next || query.cursor) && (
@@ -81,20 +89,20 @@ export function Paged({ query, addressOf, retry, turn }: Props & { turn: (cursor
   return (
     <>
       {error ? <Problem error={error} retry={retry} /> : (
-        <Bar query={query} offline={offline}>
+        <Bar query={query} offline={offline} rows={rows} setColumns={setColumns}>
           {phase === "running" && query.filter && <><button type="button" onClick={cancel}>Cancel</button><progress aria-label="Share read" value={page?.share ?? 0} /></>}
           {phase === "cancelled" && <Badge tone="warn">Cancelled</Badge>}
           <span class="muted" role="status" aria-busy={phase === "running"}>{page && (query.filter || rows.length > 0) && `${found}, ${order}${read}`}</span>
         </Bar>
       )}
       <Offline topic={query.topic} partitions={offline} />
-      {page?.is_held_back && <div class="notice"><span>A <a href={link("transactions")}>transaction</a> is open, and hides the newest records. To see them, clear “Committed records only” under Options.</span></div>}
+      {page?.is_held_back && <div class="notice"><span>A <a href={link("transactions")}>transaction</a> is open, and hides the latest records. To see them, clear “Committed records only” under Options.</span></div>}
       {page && <Doubts tally={page.tally} rows={rows} />}
-      {rows.length > 0 && <Rows rows={rows} addressOf={addressOf} />}
+      {rows.length > 0 && <Rows rows={rows} columns={query.columns} selection={selection} addressOf={addressOf} />}
       {rows.length === 0 && phase === "running" && <div class="loading">{query.filter ? "Searching…" : "Loading…"}</div>}
       {rows.length === 0 && phase === "done" && !error && offline.length === 0 && (
-        <Empty title={query.cursor ? "No further records" : query.filter ? "No record matches" : "No records"}>
-          {isPlain ? "Produce a record, or choose Live to wait for one." : query.cursor ? "Go back to the first page." : "Change the filter, the partition or the place to start from."}
+        <Empty title={query.cursor ? "No more records" : query.filter ? "No record matches" : "No records"}>
+          {isPlain ? "Produce a record, or choose Live to wait for one." : query.cursor ? "Go back to the first page." : "Change the filter, the partition or the start position."}
         </Empty>
       )}
       {turns && <div class="row">{turns}</div>}
@@ -110,7 +118,7 @@ interface Seen {
   offline: number[];
 }
 
-export function Live({ query, addressOf, retry }: Props): JSX.Element {
+export function Live({ query, addressOf, retry, selection, setColumns }: Props): JSX.Element {
   const [seen, setSeen] = useState<Seen>();
   const [paused, setPaused] = useState<Seen>();
   const latest = useRef<Seen>(undefined);
@@ -125,12 +133,12 @@ export function Live({ query, addressOf, retry }: Props): JSX.Element {
   const facts = seen && [
     paused ? `${count(seen.received - paused.received)} more since the pause` : `${count(seen.received)} received`,
     query.filter && readText(seen.tally),
-    seen.skipped > 0 && `about ${count(seen.skipped)} left out to keep up`,
+    seen.skipped > 0 && `about ${count(seen.skipped)} skipped to keep up`,
   ];
   return (
     <>
       {error ? <Problem error={error} retry={retry} /> : (
-        <Bar query={query} offline={offline}>
+        <Bar query={query} offline={offline} rows={rows} setColumns={setColumns}>
           <button type="button" disabled={!seen} onClick={() => setPaused(paused ? undefined : seen)}>{paused ? "Resume" : "Pause"}</button>
           <Badge tone={paused ? "warn" : "good"}>{paused ? "Paused" : "Live"}</Badge>
           <span class="muted">{facts?.filter(Boolean).join(" · ")}</span>
@@ -139,7 +147,7 @@ export function Live({ query, addressOf, retry }: Props): JSX.Element {
       <Offline topic={query.topic} partitions={offline} />
       {seen && <Doubts tally={seen.tally} rows={rows} />}
       {!seen && !error && <div class="loading" role="status">Loading…</div>}
-      {rows.length > 0 ? <Rows rows={rows} addressOf={addressOf} /> : seen && !error && <Empty title="Waiting for new records">They show here as they arrive, the newest first.</Empty>}
+      {rows.length > 0 ? <Rows rows={rows} columns={query.columns} selection={selection} addressOf={addressOf} /> : seen && !error && <Empty title="Waiting for new records">They show here as they arrive, the latest first.</Empty>}
     </>
   );
 }

@@ -20,6 +20,24 @@ function tokens(json: string): string[] {
 
 export const indented = (json: string): string => tokens(json).join("");
 
+/** The paths of the first values in JSON, which may be cut off. Only the first item of an array counts. */
+export function paths(root: string, json: string, most: number): string[] {
+  const found: string[] = [];
+  // The name or the index at each open level.
+  const open: (string | number)[] = [];
+  const all = json.match(TOKEN) ?? [];
+  for (const [index, token] of all.entries()) {
+    const last = open.at(-1);
+    if (found.length === most) break;
+    if (token === "{" || token === "[") open.push(token === "{" ? "" : 0);
+    else if (token === "}" || token === "]") open.pop();
+    else if (token === ",") open[open.length - 1] = typeof last === "number" ? last + 1 : "";
+    else if (all[index + 1] === ":") open[open.length - 1] = JSON.parse(token) as string;
+    else if (token !== ":" && last !== undefined && last !== "" && open.every((it) => typeof it === "string" || it === 0)) found.push([root, ...open].join("."));
+  }
+  return found;
+}
+
 function coloured(json: string): ComponentChildren {
   return tokens(json).map((token, index, all) => {
     const kind = token.startsWith('"') ? (all[index + 1] === ": " ? "name" : "string") : /^[-\w]/.test(token) && "literal";

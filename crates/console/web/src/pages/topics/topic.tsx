@@ -12,7 +12,7 @@ import { Settings } from "../../ui/settings";
 import { Empty, Loaded } from "../../ui/states";
 import { type Column, Table } from "../../ui/table";
 import { State, long, named } from "../groups/cells";
-import { Produce, Records } from "../records";
+import { Produce, Records, SchemaLinks } from "../records";
 import { Delete, Grow } from "./actions";
 
 const TABS = { records: "Records", partitions: "Partitions", settings: "Settings", readers: "Readers" };
@@ -28,6 +28,7 @@ export function Topic({ name, tab = "records" }: { name: string; tab?: string })
   const topic = useRead("topics.describe", { name }, 2000);
   const actions = topic.data && (
     <>
+      <SchemaLinks topic={name} />
       <Produce topic={name} partitions={topic.data.partitions} />
       <Action label="Add partitions"><Grow topic={topic.data} /></Action>
       <Action label="Delete topic" tone="danger"><Delete topic={topic.data} /></Action>
