@@ -136,7 +136,7 @@ impl Survey {
                 message: "the bootstrap servers belong to different clusters",
                 subjects: self.separate_clusters.clone(),
                 remedy: "correct the list of servers. If the nodes were meant to be one cluster, each may hold records \
-                    that the others lack: see \"A node is refused\" in docs/operating/recovery.md".into(),
+                    that the others lack: see \"Startup errors\" in docs/operating/recovery.md".into(),
             },
             Finding {
                 severity: Severity::Critical,
