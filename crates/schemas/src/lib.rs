@@ -35,6 +35,8 @@ mod error;
 #[doc(hidden)]
 pub mod internal {
     pub mod scan;
+    #[cfg(feature = "protobuf")]
+    pub use crate::protobuf::relax::{constant_number, declared_name};
 }
 #[doc(hidden)]
 pub mod json;

@@ -162,6 +162,17 @@ impl ParsedSchema {
         }
     }
 
+    /// As [`differences`](Self::differences), with the verdicts of `compatibilityPolicy=LENIENT`.
+    /// Only JSON Schema has other verdicts there.
+    #[doc(hidden)]
+    pub fn lenient_differences(&self, writer: &ParsedSchema) -> Vec<Difference> {
+        #[cfg(feature = "json-schema")]
+        if let (Some(reader), Some(writer)) = (self.as_json_schema(), writer.as_json_schema()) {
+            return reader.lenient_differences(writer);
+        }
+        self.differences(writer)
+    }
+
     /// The Avro view, if the schema has that type.
     #[cfg(feature = "avro")]
     pub fn as_avro(&self) -> Option<&crate::avro::AvroSchema> {

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use jsonschema::error::ValidationErrorKind;
 use serde_json::{Map, Value, json};
 
+use super::format;
 use super::load::{array_keywords, dependencies};
 use super::model::Model;
 use super::pattern::bounded_options;
@@ -55,7 +56,7 @@ impl Checker {
                 "it nests over {JSON_SCHEMA_CHECK_NESTING_MAX} combinators and references"
             ))
         })?;
-        let validator = bounded_options(model.patterns().len())
+        let validator = format::with_java_uris(bounded_options(model.patterns().len()))
             .should_validate_formats(true)
             .should_ignore_unknown_formats(true)
             .build(&bundle)
@@ -209,7 +210,10 @@ impl<'a> Bundle<'a> {
             };
             let converted = match keyword.as_str() {
                 _ if draft < since => continue,
-                "format" if !draft.is_modern() => value.to_serde(),
+                "format" => match value.as_str().and_then(|name| format::checked(name, draft)) {
+                    Some(name) => name.into(),
+                    None => continue,
+                },
                 "type" | "required" => without_repeats(value),
                 "enum" | "const" | "pattern" | "uniqueItems" | "multipleOf" | "minimum"
                 | "maximum" | "exclusiveMinimum" | "exclusiveMaximum" | "minLength"

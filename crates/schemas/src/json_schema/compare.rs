@@ -376,7 +376,7 @@ impl<'a> Comparison<'a, '_> {
     }
 
     fn found(&mut self, at: At<'a>, rule: Rule) {
-        self.steps.push((at, Step::Found(rule)));
+        self.steps.push((at, Step::Found(self.solver.policy.apply(rule))));
     }
 
     fn found_if(&mut self, condition: bool, at: At<'a>, rule: Rule) {

@@ -6,6 +6,7 @@
 
 mod check;
 mod compare;
+mod format;
 mod load;
 mod matching;
 mod model;
@@ -22,6 +23,7 @@ pub use check::InvalidInstance;
 use crate::json::{Floats, Json};
 use crate::{Difference, Import, InvalidSchema};
 use references::Documents;
+use rules::Policy;
 
 /// A JSON Schema with its imports. A schema without a known `$schema` is of draft 7.
 pub struct JsonSchema {
@@ -67,12 +69,16 @@ impl JsonSchema {
     }
 
     pub(crate) fn differences(&self, writer: &Self) -> Vec<Difference> {
-        solve::differences(&writer.model, &self.model)
+        solve::differences(&writer.model, &self.model, Policy::Strict)
+    }
+
+    pub(crate) fn lenient_differences(&self, writer: &Self) -> Vec<Difference> {
+        solve::differences(&writer.model, &self.model, Policy::Lenient)
     }
 
     /// Checks a record against the schema. The first call compiles the schema.
     ///
-    /// Only drafts up to 7 check `format`. `$dynamicRef` and `$recursiveRef` act like `$ref`.
+    /// Only drafts up to 7 check `format`, each the formats that it defines. `$dynamicRef` and `$recursiveRef` act like `$ref`.
     ///
     /// # Errors
     /// The record does not match, or the schema cannot check it within the
@@ -81,6 +87,12 @@ impl JsonSchema {
         let checker =
             self.checker.get_or_init(|| check::Checker::new(&self.documents, &self.model));
         checker.as_ref().map_err(Clone::clone)?.check(instance)
+    }
+
+    /// Whether the schema is of draft 2019-09 or later.
+    #[doc(hidden)]
+    pub fn is_modern(&self) -> bool {
+        self.documents.start().1.is_modern()
     }
 
     /// The schema's tree. The address of a node identifies it for as long as the schema lives.

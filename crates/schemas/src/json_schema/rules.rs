@@ -8,6 +8,34 @@ pub(super) struct Rule {
     pub(super) sentence: &'static str,
 }
 
+/// The registry's setting `compatibilityPolicy`.
+#[derive(Clone, Copy)]
+pub(super) enum Policy {
+    Strict,
+    /// Assumes that writers send only the properties that they declare, and that readers ignore the others.
+    Lenient,
+}
+
+impl Policy {
+    /// The rule with this policy's verdict.
+    pub(super) fn apply(self, rule: Rule) -> Rule {
+        let is_waived =
+            matches!(self, Self::Lenient) && LENIENT.iter().any(|it| it.name == rule.name);
+        Rule { compatible: rule.compatible || is_waived, ..rule }
+    }
+}
+
+/// The differences that only the strict policy rejects.
+const LENIENT: [Rule; 7] = [
+    OPTIONAL_PROPERTY_ADDED_TO_OPEN_CONTENT_MODEL,
+    REQUIRED_PROPERTY_WITH_DEFAULT_ADDED_TO_OPEN_CONTENT_MODEL,
+    PROPERTY.removed_from_closed,
+    PROPERTY.added_not_covered,
+    PROPERTY.removed_not_covered,
+    ADDITIONAL_PROPERTIES.removed,
+    ADDITIONAL_PROPERTIES.narrowed,
+];
+
 const OK: bool = true;
 const BREAKS: bool = false;
 

@@ -11,7 +11,7 @@ use std::fmt::Write;
 use super::compare::{At, Step, compare};
 use super::model::{Kind, Model, Node};
 use super::pattern::{Pattern, may_backtrack};
-use super::rules::{COMPARISON_TOO_LARGE, Rule};
+use super::rules::{COMPARISON_TOO_LARGE, Policy, Rule};
 use crate::Difference;
 use crate::limits::{JSON_SCHEMA_DIFFERENCES_MAX, JSON_SCHEMA_PAIRS_MAX, JSON_SCHEMA_STEPS_MAX};
 
@@ -46,6 +46,7 @@ struct Verdict {
 pub(super) struct Solver<'a> {
     writer: &'a Model,
     reader: &'a Model,
+    pub(super) policy: Policy,
     verdicts: BTreeMap<Pair, Verdict>,
     /// New pairs go to the front, so that a pair is seldom compared more than twice.
     queue: VecDeque<Pair>,
@@ -55,10 +56,11 @@ pub(super) struct Solver<'a> {
     steps: usize,
 }
 
-pub(super) fn differences(writer: &Model, reader: &Model) -> Vec<Difference> {
+pub(super) fn differences(writer: &Model, reader: &Model, policy: Policy) -> Vec<Difference> {
     let (verdicts, queue, patterns) = Default::default();
     let patterns_count = writer.patterns().union(&reader.patterns()).count();
-    let mut solver = Solver { writer, reader, verdicts, queue, patterns, patterns_count, steps: 0 };
+    let mut solver =
+        Solver { writer, reader, policy, verdicts, queue, patterns, patterns_count, steps: 0 };
     let (writer, reader) = (writer.follow(writer.root), reader.follow(reader.root));
     let root = Pair { writer, reader, swapped: false };
     let report = solver.solve(root).and_then(|()| solver.report(root));

@@ -23,6 +23,15 @@ const META: &str = r#"syntax = "proto3"; package confluent;
 const DECIMAL: &str = r#"syntax = "proto3"; package confluent.type;
     message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }"#;
 
+const VARIANT: &str = r#"syntax = "proto3"; package confluent.type;
+    message Variant { bytes metadata = 1; bytes value = 2; }"#;
+
+const CONFLUENT: [(&str, &str); 3] = [
+    (META_FILE, META),
+    ("confluent/type/decimal.proto", DECIMAL),
+    ("confluent/type/variant.proto", VARIANT),
+];
+
 /// The files `google/protobuf/NAME.proto`. prost-reflect holds their descriptors.
 const WELL_KNOWN: &str =
     "any api descriptor duration empty field_mask source_context struct timestamp type wrappers";
@@ -99,8 +108,7 @@ const GOOGLE_TYPES: [(&str, &str); 16] = [
 
 /// Every built-in file, with its name.
 pub(super) static FILES: LazyLock<Vec<(String, File)>> = LazyLock::new(|| {
-    let confluent = [(META_FILE, META), ("confluent/type/decimal.proto", DECIMAL)]
-        .map(|(name, text)| (name.to_owned(), text.to_owned()));
+    let confluent = CONFLUENT.map(|(name, text)| (name.to_owned(), text.to_owned()));
     let google = GOOGLE_TYPES.map(|(name, body)| {
         let text = format!("syntax = 'proto3'; package google.type; {body}");
         (format!("google/type/{name}.proto"), text)
@@ -121,7 +129,7 @@ pub(super) fn is_well_known(import_name: &str) -> bool {
 /// Whether every registry knows this import, so that a schema needs no reference for it.
 pub fn is_built_in(import_name: &str) -> bool {
     let google_type = stem(import_name, "google/type/");
-    matches!(import_name, META_FILE | "confluent/type/decimal.proto")
+    CONFLUENT.iter().any(|(name, _)| *name == import_name)
         || is_well_known(import_name)
         || GOOGLE_TYPES.iter().any(|(name, _)| Some(*name) == google_type)
 }

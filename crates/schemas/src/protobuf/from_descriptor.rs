@@ -15,7 +15,7 @@ use prost_reflect::{
 use super::scanner::unescape;
 use super::tree::{
     Constant, Enum, Extend, Field, File, ImportKind, Kind, Literal, Message, Method, Oneof,
-    SCALARS, Service, Setting, Span,
+    SCALARS, Service, Setting, Span, implied_json_name,
 };
 use super::{link, parse};
 use crate::InvalidSchema;
@@ -59,14 +59,7 @@ fn reflect(
 /// Linking gives each field a JSON name. The text shows only those that an author chose.
 fn drop_implied_json_names(proto: &mut DynamicMessage, written: &BTreeSet<Vec<u8>>) {
     if let Some(json_name) = text(proto, "json_name") {
-        let name = name(proto);
-        let mut words = name.split('_');
-        let mut implied = words.next().unwrap_or_default().to_owned();
-        for mut letters in words.map(str::chars) {
-            implied.extend(
-                letters.next().map(|it| it.to_ascii_uppercase()).into_iter().chain(letters),
-            );
-        }
+        let implied = implied_json_name(&name(proto));
         if json_name == implied && !written.contains(implied.as_bytes()) {
             proto.clear_field_by_name("json_name");
         }

@@ -26,6 +26,15 @@ pub(super) fn link(
     own: &File,
     imports: &[(String, File)],
 ) -> Result<FileDescriptor, InvalidSchema> {
+    link_with(own, imports, |_| {})
+}
+
+/// `rewrite` gets all compiled files before they are checked.
+pub(super) fn link_with(
+    own: &File,
+    imports: &[(String, File)],
+    rewrite: fn(&mut [FileDescriptorProto]),
+) -> Result<FileDescriptor, InvalidSchema> {
     let mut own_name = OWN_NAME.to_owned();
     while imports.iter().any(|(name, _)| *name == own_name) {
         own_name.push('_');
@@ -48,6 +57,7 @@ pub(super) fn link(
             }
         }
     }
+    rewrite(&mut files);
     let mut pool = DescriptorPool::new();
     pool.add_file_descriptor_protos(files.into_iter().rev()).map_err(refusal)?;
     pool.get_file_by_name(&own_name).ok_or_else(|| refusal("the schema has no descriptor"))

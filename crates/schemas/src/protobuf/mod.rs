@@ -12,6 +12,7 @@ mod link;
 mod normalize;
 mod parse;
 mod print;
+pub(crate) mod relax;
 mod scanner;
 mod symbols;
 mod tree;
@@ -42,6 +43,8 @@ pub struct ProtobufSchema {
     imports: Vec<(String, File)>,
     canonical: String,
     descriptor: OnceLock<Result<FileDescriptor, InvalidSchema>>,
+    /// For a schema that only Java's rules accept.
+    relaxed: OnceLock<Result<FileDescriptor, InvalidSchema>>,
 }
 
 impl ProtobufSchema {
@@ -56,7 +59,8 @@ impl ProtobufSchema {
             Err(error) => Err(InvalidSchema::new(format!("import {}: {error}", import.name()))),
         });
         let imports = imports.collect::<Result<_, _>>()?;
-        Ok(Self { canonical: print::print(&file), file, imports, descriptor: OnceLock::new() })
+        let (descriptor, relaxed) = Default::default();
+        Ok(Self { canonical: print::print(&file), file, imports, descriptor, relaxed })
     }
 
     /// The text that Java's serializer registers for a compiled file. Imports are not included.
@@ -113,7 +117,7 @@ impl ProtobufSchema {
                 }
             }
         });
-        Some(BASE64.encode(from_descriptor::encode(&self.descriptor().ok()?, &json_names)?))
+        Some(BASE64.encode(from_descriptor::encode(&self.strict_descriptor().ok()?, &json_names)?))
     }
 
     /// The full name of the first message or, without one, of the first enum.
@@ -138,11 +142,19 @@ impl ProtobufSchema {
     }
 
     /// The compiled file. A record's message indexes are positions in its lists of messages.
+    /// The names of its fields and constants must go through `internal::declared_name`.
     ///
     /// # Errors
-    /// `protoc` would refuse the schema.
+    /// Neither `protoc` nor Confluent's clients would accept the schema.
     #[doc(hidden)]
     pub fn descriptor(&self) -> Result<FileDescriptor, InvalidSchema> {
+        self.strict_descriptor().or_else(|_| {
+            let link = || link::link_with(&self.file, &self.imports, relax::relax);
+            self.relaxed.get_or_init(link).clone()
+        })
+    }
+
+    fn strict_descriptor(&self) -> Result<FileDescriptor, InvalidSchema> {
         self.descriptor.get_or_init(|| link::link(&self.file, &self.imports)).clone()
     }
 

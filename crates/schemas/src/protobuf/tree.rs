@@ -212,6 +212,16 @@ pub(super) fn join(scope: &str, name: &str) -> String {
     if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
 }
 
+/// The JSON name of a field without the option `json_name`.
+pub(super) fn implied_json_name(name: &str) -> String {
+    let mut words = name.split('_');
+    let mut implied = words.next().unwrap_or_default().to_owned();
+    for mut letters in words.map(str::chars) {
+        implied.extend(letters.next().map(|it| it.to_ascii_uppercase()).into_iter().chain(letters));
+    }
+    implied
+}
+
 /// Reads a decimal, hexadecimal or octal integer.
 pub(super) fn integer(word: &str) -> Option<i128> {
     let (sign, digits) = word.strip_prefix('-').map_or((1, word), |digits| (-1, digits));

@@ -65,3 +65,31 @@ fn an_error_names_the_union() {
     assert_eq!(check(json!([1, 6])), "#/1: the value matches no branch of anyOf");
     assert_eq!(check(json!([2])), "#/0: the value does not match exactly one branch of oneOf");
 }
+
+#[test]
+fn each_draft_checks_only_its_own_formats() {
+    for (draft, format, value, is_valid) in [
+        (7, "uuid", "x", true),
+        (7, "duration", "5s", true),
+        (7, "idn-email", "x", true),
+        (7, "uri", "https://example.org/müller?a[]=%20#top", true),
+        (7, "uri", "/relative", false),
+        (7, "uri", "//example.org", false),
+        (7, "uri", "https://example.org/a b", false),
+        (7, "uri", "https://example.org/%zz", false),
+        (7, "uri-reference", "../ü", true),
+        (7, "uri-reference", ":x", false),
+        (7, "date", "x", false),
+        (6, "date", "x", true),
+        (6, "uri", "//example.org", true),
+        (6, "json-pointer", "x", false),
+        (4, "json-pointer", "x", true),
+        (4, "uri", "/relative", true),
+        (4, "email", "x", false),
+    ] {
+        let url = format!("http://json-schema.org/draft-0{draft}/schema#");
+        let parsed = schema(&format!("{{'$schema':'{url}','format':'{format}'}}"));
+        let outcome = parsed.as_json_schema().unwrap().check(&value.into());
+        assert_eq!(outcome.is_ok(), is_valid, "draft {draft}, {format}: {value}");
+    }
+}

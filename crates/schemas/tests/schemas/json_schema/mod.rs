@@ -36,6 +36,28 @@ fn changes(writer: &ParsedSchema, reader: &ParsedSchema) -> Vec<String> {
 }
 
 #[test]
+fn the_lenient_policy_lets_optional_properties_come_and_go() {
+    let (one, two) = ("'properties':{'a':{}}", "'properties':{'a':{},'b':{'type':'string'}}");
+    let closed = "'additionalProperties':false";
+    let with_default = "'properties':{'a':{},'b':{'type':'string','default':''}},'required':['b']";
+    let branch = |keywords: &str| format!("'oneOf':[{{'type':'null'}},{{{keywords}}}]");
+    for (old, new, is_compatible) in [
+        (one.to_owned(), two.to_owned(), true),
+        (one.to_owned(), with_default.to_owned(), true),
+        (one.to_owned(), format!("{one},{closed}"), true),
+        (format!("{two},{closed}"), format!("{one},{closed}"), true),
+        (branch(one), branch(two), true),
+        (one.to_owned(), format!("{two},'required':['b']"), false),
+        (two.to_owned(), two.replace("string", "integer"), false),
+    ] {
+        let [old, new] = [old, new].map(|keywords| schema(&format!("{{{keywords}}}")));
+        assert!(new.differences(&old).iter().any(|found| !found.compatible), "{new:?}");
+        let lenient = new.lenient_differences(&old);
+        assert_eq!(lenient.iter().all(|found| found.compatible), is_compatible, "{lenient:?}");
+    }
+}
+
+#[test]
 #[ignore = "needs Confluent's examples in ../shared/cases/schemas"]
 fn the_shared_cases_pass() {
     for file in ["schema", "combined-schema"] {
@@ -53,6 +75,9 @@ fn the_shared_cases_pass() {
                 let found = changes(&old, &new);
                 let compatible = !found.iter().any(|change| change.starts_with('!'));
                 assert_eq!(Some(compatible), part("compatible").as_bool(), "{case}: {found:?}");
+                let lenient = new.lenient_differences(&old).iter().all(|found| found.compatible);
+                let expected = case.get("compatible_lenient").unwrap_or(part("compatible"));
+                assert_eq!(Some(lenient), expected.as_bool(), "{case}");
                 let found: Vec<_> =
                     found.iter().map(|change| change.trim_start_matches('!')).collect();
                 let expected = part("changes").as_array().unwrap().iter();

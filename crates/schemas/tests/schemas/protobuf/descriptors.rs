@@ -118,10 +118,19 @@ fn every_built_in_file_compiles() {
         timestamp type wrappers";
     let names: Vec<_> = (types.split(' ').map(|it| format!("google/type/{it}.proto")))
         .chain(well_known.split(' ').map(|it| format!("google/protobuf/{it}.proto")))
-        .chain(["confluent/meta.proto", "confluent/type/decimal.proto"].map(String::from))
+        .chain(["meta", "type/decimal", "type/variant"].map(|it| format!("confluent/{it}.proto")))
         .collect();
     assert!(names.iter().all(|name| is_built_in(name)));
     assert!(!is_built_in("google/api/annotations.proto"));
     let text: String = names.iter().map(|name| format!("import '{name}';")).collect();
     assert_eq!(descriptor(&parse(&text)).file_descriptor_proto().dependency, names);
+}
+
+#[test]
+fn a_schema_that_protoc_rejects_has_a_descriptor_but_no_serialized_form() {
+    let schema = proto3("enum E { U = 0; } enum F { U = 1; } message M { F f = 1; }");
+    schema.validate().unwrap();
+    let field = descriptor(&schema).messages().next().unwrap().get_field(1).unwrap();
+    assert_eq!(field.default_value().as_enum_number(), Some(1));
+    assert_eq!(schema.formatted("serialized"), None);
 }
