@@ -8,6 +8,7 @@
 
 #[cfg(feature = "protobuf")]
 use crate::protobuf::{ProtobufCodec, ProtobufNulls};
+use crate::style::{JsonForm, JsonStyle};
 use crate::{FormatError, Schema, Value};
 use bytes::Bytes;
 use headwater_schemas::{Import, ParsedSchema, SchemaType};
@@ -155,16 +156,19 @@ impl Codec {
     ///
     /// The body is damaged.
     pub fn to_json(&self, body: &Bytes, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        all_or_nothing(out, |out| dispatch!(self, codec => codec.to_json(body, out)))
+        self.to_json_with(body, JsonForm::Readable.into(), out)
     }
 
     /// Appends the body for JSON in the form that [`to_json`](Self::to_json) writes.
+    ///
+    /// A float or a double takes the nearest value of a number with a fraction or an exponent. Any
+    /// other loss is an error. An Avro union without its wrapper takes the branch that keeps the value best.
     ///
     /// # Errors
     ///
     /// The text is not JSON, or it does not follow the schema.
     pub fn from_json(&self, json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
-        all_or_nothing(out, |out| dispatch!(self, codec => codec.from_json(json, out)))
+        self.from_json_with(json, JsonForm::Readable.into(), out)
     }
 
     /// As [`to_json`](Self::to_json), but Avro has the JSON encoding of its specification: unions have
@@ -174,12 +178,7 @@ impl Codec {
     ///
     /// The body is damaged.
     pub fn to_standard_json(&self, body: &Bytes, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        #[cfg(feature = "avro")]
-        #[allow(irrefutable_let_patterns, reason = "a build may have only this format")]
-        if let Format::Avro(codec) = &self.0 {
-            return all_or_nothing(out, |out| codec.to_standard_json(body, out));
-        }
-        self.to_json(body, out)
+        self.to_json_with(body, JsonForm::Standard.into(), out)
     }
 
     /// Appends the body for JSON in the form that [`to_standard_json`](Self::to_standard_json) writes.
@@ -188,12 +187,30 @@ impl Codec {
     ///
     /// The text is not JSON, or it does not follow the schema.
     pub fn from_standard_json(&self, json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
-        #[cfg(feature = "avro")]
-        #[allow(irrefutable_let_patterns, reason = "a build may have only this format")]
-        if let Format::Avro(codec) = &self.0 {
-            return all_or_nothing(out, |out| codec.encode_standard_json(json, out));
-        }
-        self.from_json(json, out)
+        self.from_json_with(json, JsonForm::Standard.into(), out)
+    }
+
+    /// As [`to_json`](Self::to_json), in any style.
+    #[doc(hidden)]
+    pub fn to_json_with(
+        &self,
+        body: &Bytes,
+        style: JsonStyle,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        all_or_nothing(out, |out| dispatch!(self, codec => codec.to_json(body, style, out)))
+    }
+
+    /// As [`from_json`](Self::from_json), in any style.
+    #[doc(hidden)]
+    #[allow(clippy::wrong_self_convention, reason = "the name mirrors `from_json`")]
+    pub fn from_json_with(
+        &self,
+        json: &[u8],
+        style: JsonStyle,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        all_or_nothing(out, |out| dispatch!(self, codec => codec.from_json(json, style, out)))
     }
 
     /// The message indexes for the framing. Only Protobuf has them.

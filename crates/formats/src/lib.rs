@@ -30,6 +30,7 @@ pub mod framing;
 #[doc(hidden)]
 pub mod internal {
     pub mod show;
+    pub use crate::style::{JsonForm, JsonStyle, UnknownFields};
     pub use headwater_types::internal::java;
 }
 pub mod json;
@@ -39,6 +40,7 @@ pub mod limits;
 #[cfg(feature = "protobuf")]
 mod protobuf;
 mod schema;
+mod style;
 mod value;
 
 pub use codec::{Codec, schema_text};

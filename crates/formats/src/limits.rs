@@ -43,6 +43,10 @@ pub const JSON_SCHEMA_WALK_DEPTH_MAX: usize = 100;
 /// The most steps of that walk. The parts that it does not reach are held as JSON text.
 pub const JSON_SCHEMA_WALK_STEPS_MAX: usize = 500_000;
 
+/// The most bytes that the defaults of a JSON Schema may add to one record. By default no larger
+/// record fits into a topic.
+pub const JSON_SCHEMA_DEFAULTS_BYTES_MAX: usize = 1 << 20;
+
 /// The fields that the structs of one Protobuf record may have in all, present or absent, beside
 /// [`PROTOBUF_SLOTS_PER_BYTE`]. An absent field takes memory in a value and no byte in a record.
 pub const PROTOBUF_SLOTS_BASE: usize = 1 << 20;
@@ -51,7 +55,7 @@ pub const PROTOBUF_SLOTS_BASE: usize = 1 << 20;
 pub const PROTOBUF_SLOTS_PER_BYTE: usize = 8;
 
 /// The most messages that a Protobuf record may nest when it becomes JSON or comes from JSON. A
-/// message in a list takes two levels of JSON, and serde_json reads 127.
+/// message in a list takes two levels of JSON, and many parsers read no more than 127.
 pub const PROTOBUF_JSON_DEPTH_MAX: usize = 63;
 
 /// The most constants in all enum fields of a Protobuf schema. Each field repeats them as parameters.

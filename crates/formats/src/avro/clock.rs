@@ -51,12 +51,19 @@ impl Clock {
         }
     }
 
-    /// `None` means that the text has another form, or that it is finer than the unit.
+    /// `None` means that the text has another form, that it is finer than the unit, or that it is a leap second.
     pub fn number(self, text: &str) -> Option<i64> {
-        // The parser of civil times would drop an offset.
+        // The parsers would drop the offset of a civil time, and turn a leap second into the second before.
+        let time = match self {
+            Self::Time(_) => text,
+            _ => text.split_once(['T', 't', ' ']).unwrap_or_default().1,
+        };
+        let digits = time.bytes().filter(|byte| *byte != b':').take_while(u8::is_ascii_digit);
+        if digits.skip(4).eq(*b"60") {
+            return None;
+        }
+        let has_offset = time.contains(['+', '-', '[']);
         let civil = |text: &str| {
-            let has_offset =
-                text.split_once(':').is_some_and(|(_, it)| it.contains(['+', '-', '[']));
             text.parse::<DateTime>().ok().filter(|_| !has_offset).map(|it| it.duration_since(EPOCH))
         };
         let since = match (self, text.strip_suffix('Z')) {

@@ -1,11 +1,16 @@
 //! Writes a body from JSON: from the forms that `to_json` writes, or from a default of a schema.
+//!
+//! The value of a union may come without its wrapper. It then goes to the branch that changes it least.
 
 use super::plan::{Op, Plan};
 use super::to_json::usual_token;
 use super::wire::{Result, deeper, put_bytes, put_count, put_decimal, put_long};
-use crate::json::scan::{Token, not_utf8};
+use crate::json::number::{self, Float};
+use crate::json::raw::{Member, Raw};
+use crate::json::scan::Token;
 use crate::limits::{AVRO_JSON_STEPS_BASE_MAX, AVRO_JSON_STEPS_PER_BYTE_MAX};
-use crate::{ErrorKind, FormatError};
+use crate::style::{JsonForm, JsonStyle, UnknownFields};
+use crate::{Decimal, ErrorKind, FormatError};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_schemas::avro::model::{Field, Kind, NodeId, Types};
@@ -15,14 +20,26 @@ use std::collections::BTreeMap;
 /// The bytes of a text that count as one step.
 const STEP_BYTES: usize = 16;
 
-pub(super) fn from_json(plan: &Plan, json: &[u8], dialect: Dialect, out: &mut Vec<u8>) -> Result {
-    let text = std::str::from_utf8(json).map_err(|error| not_utf8(&error))?;
-    let tree = Json::parse(text).map_err(FormatError::data)?;
-    JsonEncoder::new(plan, json.len()).value(plan.root, &tree, dialect, 0, out)
+/// The same for an array or an object, which is only scanned for its parts.
+const SCAN_STEP_BYTES: usize = 64;
+
+// The penalties for a changed number. They decide between the branches of a union.
+const FRACTION_AS_INTEGER: usize = 1;
+const ROUNDED_TO_DOUBLE: usize = 2;
+const ROUNDED_TO_FLOAT: usize = 3;
+
+pub(super) fn from_json(plan: &Plan, json: &[u8], style: JsonStyle, out: &mut Vec<u8>) -> Result {
+    let dialect = match style.form {
+        JsonForm::Readable => Dialect::People,
+        JsonForm::Standard | JsonForm::Confluent => Dialect::Standard,
+    };
+    let mut encoder = JsonEncoder::new(plan, json.len());
+    encoder.unknown_fields = style.unknown_fields;
+    encoder.value(plan.root, Raw::parse(json)?, dialect, 0, out)
 }
 
 #[derive(Clone, Copy, PartialEq)]
-pub(super) enum Dialect {
+enum Dialect {
     People,
     /// The JSON encoding of Avro's specification: each character stands for a byte.
     Standard,
@@ -35,6 +52,9 @@ pub(super) struct JsonEncoder<'a> {
     plan: &'a Plan,
     types: &'a Types,
     steps_left: usize,
+    unknown_fields: UnknownFields,
+    /// The sum of the penalties in the innermost trial of a branch. `None` outside a trial.
+    penalty: Option<usize>,
 }
 
 impl<'a> JsonEncoder<'a> {
@@ -44,11 +64,26 @@ impl<'a> JsonEncoder<'a> {
             plan,
             types: plan.types(),
             steps_left: steps.saturating_add(AVRO_JSON_STEPS_BASE_MAX),
+            unknown_fields: UnknownFields::Reject,
+            penalty: None,
         }
     }
 
     pub fn default(&mut self, id: NodeId, default: &Json, out: &mut Vec<u8>) -> Result {
-        self.value(id, default, Dialect::Default, 0, out)
+        self.default_at(id, default, 0, out)
+    }
+
+    fn default_at(
+        &mut self,
+        id: NodeId,
+        default: &Json,
+        depth: usize,
+        out: &mut Vec<u8>,
+    ) -> Result {
+        self.spend(0)?;
+        let text = default.to_string();
+        self.spend(text.len() / STEP_BYTES)?;
+        self.value(id, Raw::parse(text.as_bytes())?, Dialect::Default, depth, out)
     }
 
     /// Takes `count` steps. After one failure every later call fails.
@@ -65,108 +100,175 @@ impl<'a> JsonEncoder<'a> {
     fn value(
         &mut self,
         id: NodeId,
-        json: &Json,
+        json: Raw<'_>,
         dialect: Dialect,
         depth: usize,
         out: &mut Vec<u8>,
     ) -> Result {
-        self.spend(1 + json.as_str().map_or(0, str::len) / STEP_BYTES)?;
+        let token = json.token();
+        let is_nested = matches!(token, Token::Array | Token::Object);
+        self.spend(1 + json.text().len() / if is_nested { SCAN_STEP_BYTES } else { STEP_BYTES })?;
         let inner = || deeper(depth, ErrorKind::Data);
-        match (self.types.kind(id), json) {
+        let (start, mut count) = (out.len(), 0);
+        match (self.types.kind(id), token) {
             (Kind::Union(branches), _) => return self.union(branches, json, dialect, depth, out),
-            (Kind::Record { fields, .. }, Json::Object(members)) => {
-                return self.record(fields, members, dialect, inner()?, out);
+            (Kind::Record { fields, .. }, Token::Object) => {
+                return self.record(fields, json, dialect, inner()?, out);
             }
-            (Kind::Array(id), Json::Array(items)) => {
-                start_block(items.len(), out);
-                for (index, item) in items.iter().enumerate() {
+            (Kind::Array(id), Token::Array) => {
+                for item in json.items() {
                     self.value(*id, item, dialect, inner()?, out)
-                        .map_err(|it| it.at_index(index))?;
+                        .map_err(|it| it.at_index(count))?;
+                    count += 1;
                 }
             }
-            (Kind::Map(id), Json::Object(members)) => {
-                start_block(members.len(), out);
-                for (key, item) in members {
-                    self.spend(key.len() / STEP_BYTES)?;
+            (Kind::Map(id), Token::Object) => {
+                for (key, item) in self.members(json)? {
                     put_bytes(key.as_bytes(), None, out)?;
-                    self.value(*id, item, dialect, inner()?, out).map_err(|it| it.in_field(key))?;
+                    self.value(*id, item, dialect, inner()?, out)
+                        .map_err(|it| it.in_field(&key))?;
+                    count += 1;
                 }
             }
             _ => {
-                let start = out.len();
-                self.scalar(id, json, dialect, out).map_err(|it| FormatError::data(it.reason()))?;
+                let written = self.scalar(id, json, dialect, out);
+                let penalty = written.map_err(|it| FormatError::data(it.reason()))?;
+                self.penalty = self.penalty.map(|sum| sum + penalty);
                 return self.spend((out.len() - start) / STEP_BYTES);
             }
         }
-        out.push(0);
+        end_block(start, count, out);
         Ok(())
     }
 
-    fn scalar(&self, id: NodeId, json: &Json, dialect: Dialect, out: &mut Vec<u8>) -> Result {
-        let mismatch = || self.mismatch(&[id], json);
-        match (self.plan.op(id), json) {
-            (Op::Null, Json::Null) => {}
-            (Op::Boolean, Json::Bool(value)) => out.push(u8::from(*value)),
-            (Op::Float32, _) => {
-                out.extend(float(json, f32::is_finite).ok_or_else(mismatch)?.to_le_bytes())
+    fn members<'j>(&mut self, json: Raw<'j>) -> Result<Vec<Member<'j>>> {
+        let members = json.members()?;
+        self.spend(members.iter().map(|(name, _)| 1 + name.len() / STEP_BYTES).sum())?;
+        Ok(members)
+    }
+
+    /// Returns the penalty.
+    fn scalar(
+        &self,
+        id: NodeId,
+        json: Raw<'_>,
+        dialect: Dialect,
+        out: &mut Vec<u8>,
+    ) -> Result<usize> {
+        let token = json.token();
+        let mismatch = || self.mismatch(&[id], token);
+        match (self.plan.op(id), token, dialect) {
+            (Op::Null, Token::Null, _) => {}
+            (Op::Boolean, Token::Boolean, _) => out.push(u8::from(json.text() == "true")),
+            (Op::Float32, ..) => {
+                let (number, is_rounded) = self.float::<f32>(id, json, dialect)?;
+                out.extend(number.to_le_bytes());
+                return Ok(if is_rounded { ROUNDED_TO_FLOAT } else { 0 });
             }
-            (Op::Float64, _) => {
-                out.extend(float(json, f64::is_finite).ok_or_else(mismatch)?.to_le_bytes())
+            (Op::Float64, ..) => {
+                let (number, is_rounded) = self.float::<f64>(id, json, dialect)?;
+                out.extend(number.to_le_bytes());
+                return Ok(if is_rounded { ROUNDED_TO_DOUBLE } else { 0 });
             }
-            (Op::String, Json::String(text)) => put_bytes(text.as_bytes(), None, out)?,
-            (Op::Enum(symbols), Json::String(symbol)) => put_count(symbols.position(symbol)?, out),
-            (Op::Bytes { size } | Op::Decimal { size, .. }, _) if dialect != Dialect::People => {
-                let latin = |text: &str| text.chars().map(|it| u8::try_from(it).ok()).collect();
-                let refusal = || match dialect {
-                    Dialect::Standard => FormatError::data("expected one character for each byte"),
-                    _ => mismatch(),
-                };
-                let bytes: Vec<u8> = json.as_str().and_then(latin).ok_or_else(refusal)?;
+            (Op::String, Token::String, _) => put_bytes(json.string()?.as_bytes(), None, out)?,
+            (Op::Enum(symbols), Token::String, _) => {
+                put_count(symbols.position(&json.string()?)?, out);
+            }
+            (Op::Decimal { scale, size }, Token::Number, Dialect::People | Dialect::Standard)
+            | (Op::Decimal { scale, size }, Token::String, Dialect::People) => {
+                let number: Decimal = json.string()?.parse()?;
+                self.check_precision(id, &number, *scale)?;
+                put_decimal(&number, *scale, *size, out)?;
+            }
+            (Op::Bytes { size }, Token::String, Dialect::People) => {
+                let bytes = STANDARD.decode(json.string()?.as_bytes()).map_err(|_| mismatch())?;
                 put_bytes(&bytes, *size, out)?;
             }
-            (Op::Bytes { size }, Json::String(text)) => {
-                put_bytes(&STANDARD.decode(text).map_err(|_| mismatch())?, *size, out)?;
-            }
-            (Op::Decimal { scale, size }, Json::String(text) | Json::Number(text)) => {
-                put_decimal(&text.parse()?, *scale, *size, out)?;
+            (
+                op @ (Op::Bytes { size } | Op::Decimal { size, .. }),
+                _,
+                Dialect::Standard | Dialect::Default,
+            ) => {
+                let bytes = latin(json).ok_or_else(|| match dialect {
+                    Dialect::Standard => FormatError::data("expected one character for each byte"),
+                    _ => mismatch(),
+                })?;
+                if let (Op::Decimal { scale, .. }, Dialect::Standard) = (op, dialect)
+                    && let Ok(number) = Decimal::from_be_bytes(&bytes, *scale)
+                {
+                    self.check_precision(id, &number, *scale).map_err(|error| {
+                        FormatError::data(format_args!("{error}; each character counts as a byte"))
+                    })?;
+                }
+                put_bytes(&bytes, *size, out)?;
             }
             _ => {
-                let number = match (json, self.plan.clock(id)) {
-                    (Json::String(text), Some(clock)) => clock.number(text),
-                    _ => json.as_i64(),
+                let number: Option<i64> = match (token, self.plan.clock(id)) {
+                    (Token::String, Some(clock)) => clock.number(&json.string()?),
+                    (Token::Number, _) if dialect == Dialect::Default => json.text().parse().ok(),
+                    (Token::Number, _) => number::integer(json.text()),
+                    _ => None,
                 };
                 let fits = |number: &i64| match self.types.kind(id) {
                     Kind::Int => i32::try_from(*number).is_ok(),
                     kind => matches!(kind, Kind::Long),
                 };
                 put_long(number.filter(fits).ok_or_else(mismatch)?, out);
+                if token == Token::Number && !number::is_integer(json.text()) {
+                    return Ok(FRACTION_AS_INTEGER);
+                }
             }
         }
-        Ok(())
+        Ok(0)
+    }
+
+    /// Also tells whether a trial of a branch has rounded the number.
+    fn float<T: Float>(&self, id: NodeId, json: Raw<'_>, dialect: Dialect) -> Result<(T, bool)> {
+        let (token, text) = (json.token(), json.string()?);
+        let is_name = matches!(&*text, "NaN" | "Infinity" | "-Infinity");
+        let mismatch = || self.mismatch(&[id], token);
+        if token != Token::Number && !is_name {
+            return Err(mismatch());
+        }
+        if dialect == Dialect::Default {
+            let fits = |value: &T| is_name || Into::<f64>::into(*value).is_finite();
+            return Ok((text.parse::<T>().ok().filter(fits).ok_or_else(mismatch)?, false));
+        }
+        let value: T = number::float(&text)?;
+        Ok((value, self.penalty.is_some() && !number::is_exact(value, &text)))
+    }
+
+    /// Counts the digits that `number` will have at `scale`.
+    fn check_precision(&self, id: NodeId, number: &Decimal, scale: i32) -> Result {
+        let Some(precision @ 1..) = self.types.node(id).int("precision") else { return Ok(()) };
+        let digits = i64::from(number.precision()) - i64::from(number.scale()) + i64::from(scale);
+        if digits <= i64::from(precision) || number.unscaled() == Some(0) {
+            return Ok(());
+        }
+        Err(FormatError::data(format_args!(
+            "the decimal has {digits} digits at scale {scale}, and the precision is {precision}"
+        )))
     }
 
     fn record(
         &mut self,
         fields: &[Field],
-        members: &[(String, Json)],
+        json: Raw<'_>,
         dialect: Dialect,
         depth: usize,
         out: &mut Vec<u8>,
     ) -> Result {
-        self.spend(members.len())?;
-        let mut unused: BTreeMap<_, _> =
-            members.iter().map(|(key, it)| (key.as_str(), it)).collect();
+        let mut unused: BTreeMap<_, _> = self.members(json)?.into_iter().collect();
         let given: Vec<_> = fields.iter().map(|field| unused.remove(field.name.as_str())).collect();
-        if let Some(unknown) = unused.into_keys().next().filter(|_| dialect != Dialect::Default) {
+        let is_strict = dialect != Dialect::Default && self.unknown_fields == UnknownFields::Reject;
+        if let Some(unknown) = unused.into_keys().next().filter(|_| is_strict) {
             self.spend(fields.len() / STEP_BYTES)?;
-            return Err(FormatError::data("the schema has no such field").in_field(unknown));
+            return Err(FormatError::data("the schema has no such field").in_field(&unknown));
         }
         for (field, given) in fields.iter().zip(given) {
             match (given, &field.default) {
                 (Some(given), _) => self.value(field.node, given, dialect, depth, out),
-                (None, Some(default)) => {
-                    self.value(field.node, default, Dialect::Default, depth, out)
-                }
+                (None, Some(default)) => self.default_at(field.node, default, depth, out),
                 (None, None) => {
                     Err(FormatError::data("the field is missing, and it has no default"))
                 }
@@ -179,44 +281,105 @@ impl<'a> JsonEncoder<'a> {
     fn union(
         &mut self,
         branches: &[NodeId],
-        json: &Json,
+        json: Raw<'_>,
         dialect: Dialect,
         depth: usize,
         out: &mut Vec<u8>,
     ) -> Result {
         self.spend(branches.len() / STEP_BYTES)?;
-        let mut trials: Vec<_> = branches.iter().copied().enumerate().collect();
-        let token = token(json);
-        if dialect != Dialect::Default {
-            if let Some([(key, inner)]) = json.as_object()
-                && let Some((at, branch)) =
-                    trials.iter().find(|(_, branch)| self.types.kind(*branch).full_name() == key)
-            {
-                put_count(*at, out);
-                return self.value(*branch, inner, dialect, depth, out);
+        let only = only_member(json).filter(|_| dialect != Dialect::Default);
+        if let Some((key, inner)) = &only
+            && let Some((at, branch)) = branches
+                .iter()
+                .enumerate()
+                .find(|(_, branch)| self.types.kind(**branch).full_name() == &**key)
+        {
+            put_count(at, out);
+            return self.value(*branch, *inner, dialect, depth, out);
+        }
+        let (outer_penalty, unknown_fields) = (self.penalty, self.unknown_fields);
+        if unknown_fields == UnknownFields::Ignore
+            && !self.is_clear(branches, json.token(), only.as_ref().map(|(key, _)| &**key))
+        {
+            self.unknown_fields = UnknownFields::Reject;
+        }
+        let penalty = self.best_branch(branches, json, dialect, depth, out);
+        self.unknown_fields = unknown_fields;
+        let penalty = penalty?;
+        self.penalty = outer_penalty.map(|sum| sum + penalty);
+        Ok(())
+    }
+
+    /// Whether a value without a wrapper can only mean one branch. Otherwise its members must not be ignored,
+    /// because they may belong to another branch, or be a misspelled wrapper around the whole value.
+    fn is_clear(&self, branches: &[NodeId], token: Token, only_key: Option<&str>) -> bool {
+        let mut takers = branches.iter().filter(|it| usual_token(self.plan, **it) == token);
+        match (takers.next().map(|it| self.types.kind(*it)), takers.next(), only_key) {
+            (Some(Kind::Record { fields, .. }), None, Some(key)) => {
+                fields.iter().any(|field| field.name == key)
             }
-            // Many words are also valid Base64, so bytes come after the other kinds of string.
+            (first, second, _) => first.is_some() && second.is_none(),
+        }
+    }
+
+    /// Writes the first branch with the lowest penalty, and returns that penalty.
+    fn best_branch(
+        &mut self,
+        branches: &[NodeId],
+        json: Raw<'_>,
+        dialect: Dialect,
+        depth: usize,
+        out: &mut Vec<u8>,
+    ) -> Result<usize> {
+        let (plan, token) = (self.plan, json.token());
+        let is_raw_decimal = |branch: NodeId| {
+            dialect == Dialect::Standard && matches!(plan.op(branch), Op::Decimal { .. })
+        };
+        let mut trials: Vec<_> = branches.iter().copied().enumerate().collect();
+        if dialect != Dialect::Default {
+            // Many words are also valid bytes, so bytes come after the other kinds of string.
             trials.sort_by_key(|(_, branch)| {
-                let is_bytes = matches!(self.plan.op(*branch), Op::Bytes { .. });
-                (usual_token(self.plan, *branch) != token, is_bytes)
+                let is_bytes = matches!(plan.op(*branch), Op::Bytes { .. });
+                (usual_token(plan, *branch) != token, is_bytes || is_raw_decimal(*branch))
             });
         }
         let (start, mut errors) = (out.len(), Vec::new());
+        let mut best: Option<(usize, Vec<u8>)> = None;
         for (at, branch) in trials {
             put_count(at, out);
-            let Err(error) = self.value(branch, json, dialect, depth, out) else { return Ok(()) };
+            self.penalty = Some(0);
+            let written = if is_raw_decimal(branch) && is_number_in_quotes(json) {
+                Err(FormatError::data(
+                    "the string may be a decimal or its bytes; write a number without quotes, \
+                     or put the bytes into the union's wrapper",
+                ))
+            } else {
+                self.value(branch, json, dialect, depth, out)
+            };
+            match (written, self.penalty.unwrap_or(0)) {
+                (Ok(()), 0) => return Ok(0),
+                (Ok(()), penalty) if best.as_ref().is_none_or(|best| penalty < best.0) => {
+                    best = Some((penalty, out.get(start..).unwrap_or_default().to_vec()));
+                }
+                (Ok(()), _) => {}
+                (Err(error), _) => errors.push((usual_token(plan, branch) == token, branch, error)),
+            }
             self.spend(0)?;
             out.truncate(start);
-            errors.extend((usual_token(self.plan, branch) == token).then_some(error));
+        }
+        if let Some((penalty, bytes)) = best {
+            out.extend_from_slice(&bytes);
+            return Ok(penalty);
         }
         // If only one branch takes this kind of value, its error is the more precise one.
-        Err(errors
-            .pop()
-            .filter(|_| errors.is_empty())
-            .unwrap_or_else(|| self.mismatch(branches, json)))
+        errors.retain(|(is_usual, branch, _)| {
+            *is_usual || token == Token::Number && matches!(plan.op(*branch), Op::Decimal { .. })
+        });
+        let only = errors.pop().filter(|_| errors.is_empty());
+        Err(only.map_or_else(|| self.mismatch(branches, token), |(.., error)| error))
     }
 
-    fn mismatch(&self, expected: &[NodeId], found: &Json) -> FormatError {
+    fn mismatch(&self, expected: &[NodeId], found: Token) -> FormatError {
         const NAMED_MAX: usize = 8;
         let describe = |id: &NodeId| match (self.plan.clock(*id), self.plan.op(*id)) {
             (Some(clock), _) => format!("a text such as \"{}\" or an integer", clock.example()),
@@ -227,34 +390,37 @@ impl<'a> JsonEncoder<'a> {
         let mut names: Vec<_> = expected.iter().take(NAMED_MAX).map(describe).collect();
         names.extend((expected.len() > NAMED_MAX).then(|| "another branch".to_owned()));
         let names = if names.is_empty() { "nothing".to_owned() } else { names.join(" or ") };
-        FormatError::data(format_args!("expected {names}, found {}", token(found).name()))
+        FormatError::data(format_args!("expected {names}, found {}", found.name()))
     }
 }
 
-fn start_block(count: usize, out: &mut Vec<u8>) {
+/// Puts the count before the items that begin at `start`, and ends the array or the map.
+fn end_block(start: usize, count: usize, out: &mut Vec<u8>) {
     if count > 0 {
+        let end = out.len();
         put_count(count, out);
+        let count_bytes = out.len() - end;
+        out.get_mut(start..).unwrap_or_default().rotate_right(count_bytes);
     }
+    out.push(0);
 }
 
-/// Refuses a number that is too large for `T`.
-fn float<T: std::str::FromStr + Copy>(json: &Json, is_finite: fn(T) -> bool) -> Option<T> {
-    match json {
-        Json::Number(text) => text.parse().ok().filter(|number| is_finite(*number)),
-        Json::String(text) if matches!(&**text, "NaN" | "Infinity" | "-Infinity") => {
-            text.parse().ok()
-        }
-        _ => None,
-    }
+/// The member of an object that has exactly one, as the wrapper of a union has.
+fn only_member(json: Raw<'_>) -> Option<Member<'_>> {
+    let mut entries = (json.token() == Token::Object).then(|| json.entries())?;
+    let (key, value) = entries.next()?;
+    entries.next().is_none().then_some((key.string().ok()?, value))
 }
 
-fn token(json: &Json) -> Token {
-    match json {
-        Json::Null => Token::Null,
-        Json::Bool(_) => Token::Boolean,
-        Json::Number(_) => Token::Number,
-        Json::String(_) => Token::String,
-        Json::Array(_) => Token::Array,
-        Json::Object(_) => Token::Object,
-    }
+/// The bytes of a string in which each character stands for one.
+fn latin(json: Raw<'_>) -> Option<Vec<u8>> {
+    let text = json.string().ok().filter(|_| json.token() == Token::String)?;
+    text.chars().map(|it| u8::try_from(it).ok()).collect()
+}
+
+fn is_number_in_quotes(json: Raw<'_>) -> bool {
+    json.token() == Token::String
+        && json.string().is_ok_and(|text| {
+            text.parse::<f64>().is_ok() && text.contains(|it: char| it.is_ascii_digit())
+        })
 }

@@ -17,9 +17,9 @@ mod wire;
 
 pub(crate) use from_connect::schema_text;
 
-use self::from_json::Dialect;
 use self::plan::Plan;
 use self::resolve::Resolution;
+use crate::style::JsonStyle;
 use crate::{FormatError, Schema, Value};
 use bytes::Bytes;
 use headwater_schemas::ParsedSchema;
@@ -78,21 +78,23 @@ impl AvroCodec {
         encode::encode(&self.plan, value, out)
     }
 
-    pub fn to_json(&self, body: &Bytes, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        to_json::to_json(&self.plan, &self.for_reader(body)?, Dialect::People, out)
-    }
-
-    pub fn to_standard_json(&self, body: &Bytes, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        to_json::to_json(&self.plan, &self.for_reader(body)?, Dialect::Standard, out)
-    }
-
-    pub fn encode_standard_json(&self, json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
-        from_json::from_json(&self.plan, json, Dialect::Standard, out)
+    pub fn to_json(
+        &self,
+        body: &Bytes,
+        style: JsonStyle,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        to_json::to_json(&self.plan, &self.for_reader(body)?, style.form, out)
     }
 
     #[allow(clippy::wrong_self_convention, reason = "the name mirrors `to_json`")]
-    pub fn from_json(&self, json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
-        from_json::from_json(&self.plan, json, Dialect::People, out)
+    pub fn from_json(
+        &self,
+        json: &[u8],
+        style: JsonStyle,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        from_json::from_json(&self.plan, json, style, out)
     }
 
     pub fn transcode(&self, body: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {

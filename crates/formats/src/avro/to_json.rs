@@ -2,23 +2,29 @@
 //!
 //! Decimals, dates and times are strings, and bytes are Base64. The value of a union has Avro's
 //! wrapper `{"type": value}` only where a reader could otherwise take it for another branch.
-//! The standard dialect has none of these comforts.
+//! The other forms have none of these comforts.
 
-use super::from_json::Dialect;
 use super::plan::{Op, Plan};
 use super::wire::{Input, Result, check_output, deeper};
 use crate::json::print;
 use crate::json::scan::Token;
+use crate::style::JsonForm;
 use crate::{Decimal, ErrorKind};
 use headwater_schemas::avro::model::{Field, Kind, NodeId, Types};
 
 /// The branches of a union that count as one value of the allowance.
 const BRANCHES_PER_VALUE: usize = 64;
 
-pub(super) fn to_json(plan: &Plan, body: &[u8], dialect: Dialect, out: &mut Vec<u8>) -> Result {
-    let is_standard = dialect == Dialect::Standard;
+pub(super) fn to_json(plan: &Plan, body: &[u8], form: JsonForm, out: &mut Vec<u8>) -> Result {
+    let is_standard = form != JsonForm::Readable;
     let mut printer = Printer { plan, types: plan.types(), is_standard, start: out.len(), out };
-    printer.value(&mut Input::new(body), plan.root, 0)
+    let mut input = Input::new(body);
+    let root = match plan.types().kind(plan.root) {
+        // Confluent's proxy prints a value with the schema of its own branch.
+        Kind::Union(branches) if form == JsonForm::Confluent => *input.choice(branches)?,
+        _ => plan.root,
+    };
+    printer.value(&mut input, root, 0)
 }
 
 /// The kind of JSON value that a type usually has. NaN is a string, and a far date is a number.

@@ -21,15 +21,30 @@
 //! ```
 
 mod envelope;
+mod normalize;
+#[cfg_attr(
+    not(all(feature = "avro", feature = "json-schema", feature = "protobuf")),
+    allow(dead_code, reason = "each format uses a part")
+)]
+pub(crate) mod number;
 pub(crate) mod plan;
 #[doc(hidden)]
 pub mod print;
+#[cfg_attr(
+    not(all(feature = "avro", feature = "json-schema", feature = "protobuf")),
+    allow(dead_code, reason = "each format uses a part")
+)]
+pub(crate) mod raw;
 mod read;
 #[doc(hidden)]
 pub mod scan;
 mod write;
 
 pub use envelope::EnvelopeReader;
+#[doc(hidden)]
+pub use normalize::normalize;
+#[cfg(feature = "protobuf")]
+pub(crate) use read::decode_base64;
 
 use crate::codec::all_or_nothing;
 use crate::limits::{JSON_DEFAULT_FILLED_BASE_MAX, JSON_FILLED_BASE_MAX};

@@ -66,9 +66,16 @@ pub fn base64(bytes: &[u8], out: &mut Vec<u8>) {
 }
 
 /// Jackson also escapes the characters beyond U+FFFF, as surrogate pairs.
-pub fn string(mut text: &str, out: &mut Vec<u8>) {
+pub fn string(text: &str, out: &mut Vec<u8>) {
     out.reserve(text.len() + 2);
     out.push(b'"');
+    escaped(text, out);
+    out.push(b'"');
+}
+
+/// Prints the content of a string, without the quotes.
+#[inline]
+pub(super) fn escaped(mut text: &str, out: &mut Vec<u8>) {
     while let Some((plain, rest)) = text.split_at_checked(plain_prefix(text.as_bytes())) {
         out.extend_from_slice(plain.as_bytes());
         let mut characters = rest.chars();
@@ -89,7 +96,6 @@ pub fn string(mut text: &str, out: &mut Vec<u8>) {
         }
         text = characters.as_str();
     }
-    out.push(b'"');
 }
 
 /// The count of bytes before the first character that needs an escape.

@@ -1,5 +1,6 @@
 //! Reads JSON straight into values, along a plan.
 
+use super::number::{digits, integer, is_exact};
 use super::plan::{Dialect, Kind, Node, Plan};
 use super::scan::{Scanner, Token};
 use crate::limits::{JSON_FILLED_PER_BYTE_MAX, VALUE_DEPTH_MAX};
@@ -117,8 +118,7 @@ impl Reader<'_, '_> {
 
     fn string(&mut self, node: &Node) -> Result<Value, FormatError> {
         let text = self.scanner.string()?;
-        let bytes =
-            || BASE64.decode(&*text).map_err(|_| FormatError::data("the string is not Base64"));
+        let bytes = || decode_base64(&text);
         match (node.kind, &*text) {
             (Kind::String | Kind::Any, _) => Ok(Value::String(self.share(text))),
             (Kind::Bytes, _) => Ok(Value::Bytes(bytes()?.into())),
@@ -248,10 +248,11 @@ impl Reader<'_, '_> {
         let fitting = || {
             branches.iter().enumerate().filter(|(_, it)| plan.tokens(&it.node) & token.bit() != 0)
         };
+        let has_choice = fitting().nth(1).is_some();
         let (mut text, mut members) = ("", Vec::new());
         match token {
             Token::Number => text = ahead.number()?,
-            Token::Object | Token::Array if fitting().nth(1).is_some() => {
+            Token::Object | Token::Array if has_choice => {
                 let close = if token == Token::Array { b']' } else { b'}' };
                 let mut more = ahead.open(close, depth)?;
                 while more {
@@ -290,6 +291,10 @@ impl Reader<'_, '_> {
             }
             Kind::Decimal(_) | Kind::Bytes if token == Token::String => (2, 0),
             _ if token == Token::Number && number(text, node).is_err() => (0, 0),
+            // A branch that keeps all digits wins, and then the wider float.
+            kind if token == Token::Number && has_choice && is_rounded(text, node) => {
+                (2, usize::from(kind == Kind::Float64))
+            }
             _ => (3, 0),
         };
         // Among equals `max_by_key` takes the last, and we want the first.
@@ -322,23 +327,25 @@ fn number(text: &str, node: &Node) -> Result<Value, FormatError> {
     value.ok_or_else(|| out_of_range(node))
 }
 
-/// An integer may also be written as `1.0` or `1e3`.
-fn integer<T: FromStr + TryFrom<i128>>(text: &str) -> Option<T> {
-    text.parse().ok().or_else(|| {
-        // The first test is cheap. It keeps numbers such as 1e9999 away from big arithmetic.
-        let float = text.parse::<f64>().ok().filter(|float| float.abs() < 1e19)?;
-        let exact = text.parse::<Decimal>().ok()?;
-        let plausible = float.abs() >= 1.0 || exact.unscaled() == Some(0);
-        T::try_from(plausible.then(|| exact.rescale(0))?.ok()?.unscaled()?).ok()
-    })
+/// Whether a float of the node's type would lose digits of the number.
+fn is_rounded(text: &str, node: &Node) -> bool {
+    match node.kind {
+        Kind::Float32 => text.parse().is_ok_and(|value: f32| !is_exact(value, text)),
+        Kind::Float64 => text.parse().is_ok_and(|value: f64| !is_exact(value, text)),
+        _ => false,
+    }
+}
+
+/// Reads Base64 with or without its padding.
+pub(crate) fn decode_base64(text: &str) -> Result<Vec<u8>, FormatError> {
+    BASE64.decode(text).map_err(|_| FormatError::data("the string is not Base64"))
 }
 
 fn any_number(text: &str) -> Result<Value, FormatError> {
     if let Ok(integer) = text.parse() {
         return Ok(Value::Int64(integer));
     }
-    let mantissa = text.split(['e', 'E']).next().unwrap_or_default();
-    let digits = mantissa.trim_matches(['-', '0', '.']).bytes().filter(u8::is_ascii_digit).count();
+    let digits = digits(text).count();
     match text.parse::<f64>() {
         Ok(float)
             if text.contains(['.', 'e', 'E'])

@@ -3,17 +3,24 @@
 //! `derive` finds Connect's schema for a JSON Schema, and `text` goes the other way. The records
 //! are JSON, so the module `json` reads and writes them.
 
+mod defaults;
 mod derive;
 mod text;
 
 pub(crate) use text::schema_text;
 
+use self::defaults::Defaults;
 use crate::json::plan::Dialect;
-use crate::json::{DecimalFormat, JsonCodec, JsonOptions, compact};
+use crate::json::raw::Raw;
+use crate::json::scan::{StrictScanner, Token, not_utf8};
+use crate::json::{DecimalFormat, JsonCodec, JsonOptions, compact, normalize};
+use crate::style::{JsonForm, JsonStyle};
 use crate::{FormatError, Schema, Value};
 use bytes::Bytes;
 use headwater_schemas::ParsedSchema;
 use headwater_schemas::json::Json;
+use headwater_schemas::json_schema::JsonSchema;
+use std::sync::OnceLock;
 
 /// The parameter that marks a string as an enum. Each symbol has a parameter with this prefix.
 const ENUM: &str = "io.confluent.connect.json.Enum";
@@ -22,12 +29,18 @@ pub(crate) struct JsonSchemaCodec {
     parsed: ParsedSchema,
     schema: Schema,
     json: JsonCodec,
+    defaults: OnceLock<Defaults>,
 }
 
 impl JsonSchemaCodec {
     pub(crate) fn new(parsed: &ParsedSchema) -> Result<Self, FormatError> {
         let schema = derive::schema(parsed.as_json_schema().ok_or_else(other_format)?)?;
-        Ok(Self { parsed: parsed.clone(), json: json_codec(&schema), schema })
+        Ok(Self {
+            parsed: parsed.clone(),
+            json: json_codec(&schema),
+            schema,
+            defaults: OnceLock::new(),
+        })
     }
 
     pub(crate) fn schema(&self) -> &Schema {
@@ -44,19 +57,78 @@ impl JsonSchemaCodec {
     }
 
     /// A record that breaks its schema is printed too, because a person wants to see it.
-    pub(crate) fn to_json(&self, body: &Bytes, out: &mut Vec<u8>) -> Result<(), FormatError> {
+    pub(crate) fn to_json(
+        &self,
+        body: &Bytes,
+        _: JsonStyle,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
         compact(body, out)
     }
 
     #[expect(clippy::wrong_self_convention, reason = "it is the counterpart of `to_json`")]
-    pub(crate) fn from_json(&self, json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
-        let start = out.len();
-        compact(json, out)?;
-        let text = String::from_utf8_lossy(out.get(start..).unwrap_or_default());
-        let instance = Json::parse(&text).map_err(FormatError::data)?.to_serde();
+    pub(crate) fn from_json(
+        &self,
+        json: &[u8],
+        style: JsonStyle,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
         let schema = self.parsed.as_json_schema().ok_or_else(other_format)?;
-        schema.check(&instance).map_err(FormatError::data)
+        let start = out.len();
+        let check = |out: &[u8]| check(schema, out.get(start..).unwrap_or_default());
+        if style.form != JsonForm::Confluent {
+            return compact(json, out).and_then(|()| check(out));
+        }
+        // Confluent's validator for the later drafts leaves a record as it is.
+        if schema.is_modern() {
+            return normalize(json, out).and_then(|()| check(out));
+        }
+        let mut normalized = Vec::new();
+        normalize(json, &mut normalized)?;
+        let record = Raw::parse(&normalized)?;
+        let is_filled = self.defaults.get_or_init(|| Defaults::new(schema)).fill(record, out)?;
+        match check(out) {
+            // A default may break its own schema. A record that is valid without defaults is stored so.
+            Err(error) if is_filled => {
+                out.truncate(start);
+                defaults::reorder(record, out)?;
+                check(out).map_err(|_| error)
+            }
+            outcome => outcome,
+        }
     }
+}
+
+fn check(schema: &JsonSchema, json: &[u8]) -> Result<(), FormatError> {
+    let text = std::str::from_utf8(json).map_err(|error| not_utf8(&error))?;
+    schema.check(&tree(&mut StrictScanner::new(text), 0)?).map_err(FormatError::data)
+}
+
+/// The validator's input. serde_json's own parser would reject `1e999` and half of a surrogate pair.
+fn tree(scanner: &mut StrictScanner<'_>, depth: usize) -> Result<serde_json::Value, FormatError> {
+    Ok(match scanner.peek()? {
+        Token::Null => scanner.null().map(|()| serde_json::Value::Null)?,
+        Token::Boolean => scanner.boolean()?.into(),
+        Token::Number => Json::Number(scanner.number()?.to_owned()).to_serde(),
+        Token::String => scanner.string()?.into(),
+        Token::Array => {
+            let (mut items, mut more) = (Vec::new(), scanner.open(b']', depth)?);
+            while more {
+                items.push(tree(scanner, depth + 1)?);
+                more = scanner.more(b']')?;
+            }
+            items.shrink_to_fit();
+            serde_json::Value::Array(items)
+        }
+        Token::Object => {
+            let (mut members, mut more) = (serde_json::Map::new(), scanner.open(b'}', depth)?);
+            while more {
+                members.insert(scanner.key()?.into_owned(), tree(scanner, depth + 1)?);
+                more = scanner.more(b'}')?;
+            }
+            serde_json::Value::Object(members)
+        }
+    })
 }
 
 /// The schema calls a decimal a number, so we write one. Confluent's converter reads both forms.

@@ -1,24 +1,26 @@
 //! Protobuf records.
 //!
 //! `resolve.rs` turns a descriptor into a plan and into Connect's schema, once. `decode.rs` and
-//! `encode.rs` then work by position, without descriptors or names. Only JSON goes through
-//! prost-reflect's messages. Fields that the schema does not declare are skipped.
+//! `encode.rs` then work by position, without descriptors or names. Only JSON works with
+//! descriptors. Fields that the schema does not declare are skipped.
 
 mod decode;
 mod encode;
-mod json;
+mod from_json;
 mod logical;
-mod order;
 mod plan;
 mod resolve;
 mod text;
+mod to_json;
+mod well_known;
 mod wire;
 
+use crate::style::JsonStyle;
 use crate::{FormatError, Schema, Value};
 use bytes::Bytes;
 use headwater_schemas::protobuf::ProtobufSchema;
 use plan::{Plan, Role};
-use prost_reflect::MessageDescriptor;
+use prost_reflect::{FieldDescriptor, MessageDescriptor};
 
 // The names under which Confluent's converter keeps Protobuf's details in Connect's schema.
 const TAG: &str = "io.confluent.connect.protobuf.Tag";
@@ -122,12 +124,27 @@ impl ProtobufCodec {
         self.plan.put_message(0, self.role, value, 0, out)
     }
 
-    pub fn to_json(&self, body: &Bytes, out: &mut Vec<u8>) -> Result<(), FormatError> {
-        json::to_json(&self.descriptor, body, out)
+    pub fn to_json(
+        &self,
+        body: &Bytes,
+        style: JsonStyle,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        to_json::to_json(&self.descriptor, body, style.form, out)
     }
 
     #[allow(clippy::wrong_self_convention, reason = "it has the name of the method of `Codec`")]
-    pub fn from_json(&self, json: &[u8], out: &mut Vec<u8>) -> Result<(), FormatError> {
-        json::from_json(&self.descriptor, json, out)
+    pub fn from_json(
+        &self,
+        json: &[u8],
+        _: JsonStyle,
+        out: &mut Vec<u8>,
+    ) -> Result<(), FormatError> {
+        from_json::from_json(&self.descriptor, json, out)
     }
+}
+
+/// Whether the field is an enum whose absence does not mean 0. A writer must then not leave out a 0.
+fn has_enum_default(field: &FieldDescriptor) -> bool {
+    field.default_value().as_enum_number().is_some_and(|number| number != 0)
 }

@@ -4,10 +4,11 @@
 //! chains of types need no recursion.
 
 use super::plan::{EnumPlan, FieldPlan, Kind, MessagePlan, Number, Plan, Role, Shape};
-use super::{ENUM, ProtobufNulls, TAG, TYPE, UNION_PREFIX, WRAPPERS};
+use super::{ENUM, ProtobufNulls, TAG, TYPE, UNION_PREFIX, WRAPPERS, has_enum_default};
 use crate::limits::PROTOBUF_ENUM_PARAMETERS_MAX;
 use crate::{FormatError, Logical, Schema, SchemaBuilder, Type, Value};
 use bytestring::ByteString;
+use headwater_schemas::internal::declared_name;
 use prost_reflect::{
     Cardinality, EnumDescriptor, FieldDescriptor, Kind as Declared, MapKey, MessageDescriptor,
 };
@@ -67,7 +68,7 @@ impl Resolver {
             for (position, member) in oneof.fields().enumerate() {
                 let (plan, schema) = self.field(&member, parts.len())?;
                 fields.push(FieldPlan { member: Some((position, members_count)), ..plan });
-                union = union.field(member.name(), schema);
+                union = union.field(declared_name(member.name()), schema);
             }
             let name = format!("{}_{}", oneof.name(), oneofs.len());
             oneofs.push(name.clone());
@@ -86,7 +87,7 @@ impl Resolver {
                 plan.shape = Shape::Optional;
             }
             fields.push(plan);
-            parts.push((field.name().to_owned(), schema));
+            parts.push((declared_name(field.name()).to_owned(), schema));
         }
         fields.sort_by_key(|field| field.number);
         self.plan.messages.push(MessagePlan { slots_count: parts.len(), fields, oneofs });
@@ -119,6 +120,9 @@ impl Resolver {
                 match cardinality {
                     Cardinality::Required => (Shape::Required, kind, builder, Value::Null),
                     _ if field.supports_presence() => (Shape::Optional, kind, builder, Value::Null),
+                    _ if has_enum_default(field) => {
+                        (Shape::Optional, kind, builder, self.zero(kind, field)?)
+                    }
                     _ => (Shape::Implicit, kind, builder, self.zero(kind, field)?),
                 }
             }
@@ -127,19 +131,20 @@ impl Resolver {
             && matches!(kind, Kind::Number(_) | Kind::String | Kind::Bytes);
         let builder = builder.set_optional(self.nulls == ProtobufNulls::Zero || !never_null);
         let schema = builder.parameter(TAG, field.number().to_string()).build()?;
-        let (name, number) = (field.name().to_owned(), field.number());
+        let (name, number) = (declared_name(field.name()).to_owned(), field.number());
         Ok((FieldPlan { name, number, slot, member: None, shape, kind, absent }, schema))
     }
 
     /// The zero of a single value. For a message it is the body that the reader decodes.
     fn zero(&self, kind: Kind, field: &FieldDescriptor) -> Result<Value, FormatError> {
-        Ok(match (kind, field.kind()) {
+        Ok(match kind {
             _ if field.is_map() => Value::Map(Vec::new()),
             _ if field.is_list() => Value::Array(Vec::new()),
-            (Kind::Number(number), _) => number.value(0)?,
-            (Kind::String, _) => "".into(),
-            (Kind::Enum(index), Declared::Enum(declared)) => {
-                self.plan.enumeration(index)?.name(declared.default_value().number()).into()
+            Kind::Number(number) => number.value(0)?,
+            Kind::String => "".into(),
+            Kind::Enum(index) => {
+                let number = field.default_value().as_enum_number().unwrap_or(0);
+                self.plan.enumeration(index)?.name(number).into()
             }
             _ => Value::Bytes(bytes::Bytes::new()),
         })
@@ -208,6 +213,8 @@ impl Resolver {
     ) -> Result<(Kind, SchemaBuilder), FormatError> {
         let (name, constants) = (declared.name(), &declared.enum_descriptor_proto().value);
         self.enum_parameters_count += constants.len();
+        let constants = constants.iter().map(|it| (declared_name(it.name()), it.number()));
+        let constants = constants.filter(|(name, _)| !name.is_empty());
         if self.enum_parameters_count > PROTOBUF_ENUM_PARAMETERS_MAX {
             return Err(FormatError::schema(format_args!(
                 "the enum fields have more than {PROTOBUF_ENUM_PARAMETERS_MAX} constants in all"
@@ -215,7 +222,8 @@ impl Resolver {
         }
         let index =
             *self.enum_indexes.entry(declared.full_name().to_owned()).or_insert_with(|| {
-                let pairs = constants.iter().map(|it| (ByteString::from(it.name()), it.number()));
+                let pairs =
+                    constants.clone().map(|(name, number)| (ByteString::from(name), number));
                 let mut by_name: Vec<_> = pairs.collect();
                 let mut by_number: Vec<_> =
                     by_name.iter().map(|(it, n)| (*n, it.clone())).collect();
@@ -227,8 +235,8 @@ impl Resolver {
                 self.plan.enums.len() - 1
             });
         let mut builder = SchemaBuilder::new(Type::String).name(name).parameter(ENUM, name);
-        for it in constants {
-            builder = builder.parameter(format!("{ENUM}.{}", it.name()), it.number().to_string());
+        for (constant, number) in constants {
+            builder = builder.parameter(format!("{ENUM}.{constant}"), number.to_string());
         }
         Ok((Kind::Enum(index), builder))
     }

@@ -5,6 +5,8 @@
 #[cfg(feature = "avro")]
 mod avro;
 #[cfg(all(feature = "avro", feature = "json-schema", feature = "protobuf"))]
+mod conversions;
+#[cfg(all(feature = "avro", feature = "json-schema", feature = "protobuf"))]
 mod garbage;
 mod json;
 #[cfg(feature = "json-schema")]
@@ -13,4 +15,6 @@ mod json_schema;
 mod mutations;
 #[cfg(feature = "protobuf")]
 mod protobuf;
+#[cfg(all(feature = "avro", feature = "json-schema", feature = "protobuf"))]
+mod round_trips;
 mod values;

@@ -90,7 +90,7 @@ fn a_refusal_names_the_field() {
         (r#"{"n":"1"}"#, ".n: expected int, found string"),
         (r#"{"n":2147483648}"#, ".n: expected int, found number"),
         (r#"{"n":1,"m":0.001}"#, ".m: the decimal has digits beyond scale 2"),
-        (r#"{"n":1,"m":1e9}"#, ".m: expected 3 bytes, found 5"),
+        (r#"{"n":1,"m":1e9}"#, ".m: the decimal has 12 digits at scale 2, and the precision is 6"),
         (
             r#"{"n":1,"d":"2026-01-01T10:00"}"#,
             r#".d: expected a text such as "1970-01-01" or an integer, found string"#,

@@ -194,7 +194,7 @@ fn equal_maps_give_equal_bytes_and_equal_text() {
     let inner = r#""y":"{","x":{"1":true,"2":false,"3":true,"4":true}"#;
     let json = r#"{"z":[2,1],"m":{"a":{N},"b":{N},"c":{N}},"list":[{N},{"y":"","x":{}}],
         "free":{"a":1.5,"b":[{"c":null,"d":"e"}],"fields":true},
-        "any":{"@type":"a/N","x":{"1":true,"2":true,"3":true},"y":""}}"#;
+        "any":{"@type":"a/N","y":"","x":{"1":true,"2":true,"3":true}}}"#;
     let json = json.replace("{N}", &format!("{{{inner}}}")).replace(['\n', ' '], "");
     let bytes = from_json(&codec, &json).unwrap();
     for _ in 0..20 {
