@@ -14,6 +14,9 @@ use headwater_schemas::json_schema::JsonSchema;
 use headwater_types::internal::java::sort_as_hash_map;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The further charge for filling an empty object. Its first member costs the validator most memory.
+const FIRST_MEMBER_BYTES: usize = 64;
+
 /// The subschemas of a schema. The first is the root, and the numbers in a node are positions in this list.
 pub(super) struct Defaults(Vec<Node>);
 
@@ -199,6 +202,9 @@ impl<'a> Writer<'a> {
                 self.count_filled(name.len() + default.len() + r#","":"#.len())?;
                 members.push((name.as_str(), Raw::parse(default)?));
             }
+        }
+        if given.is_empty() && !members.is_empty() {
+            self.count_filled(FIRST_MEMBER_BYTES)?;
         }
         sort_as_hash_map(&mut members);
         self.out.push(b'{');
