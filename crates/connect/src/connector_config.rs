@@ -204,7 +204,8 @@ fn parts(
     checked.warnings.extend(Chain::warnings(config));
     let common = checked.keep(Settings::parse(&shared, config));
     let own = checked.keep(Settings::parse(table, config));
-    let pipeline = Pipeline::new(&worker.properties, config, is_source, checked);
+    let pipeline =
+        Pipeline::new(&worker.properties, &worker.with_own_registry(config), is_source, checked);
     let clients = Clients::new(worker, config, is_source, checked);
     let common = common?;
     let creation = match is_source && worker.creates_topics {

@@ -162,13 +162,17 @@ impl Reports {
 }
 
 pub(super) async fn run(shared: Arc<Shared>, mut writer: LogWriter<Statuses>) {
-    let Shared { reports, statuses, configs, .. } = &*shared;
+    let Shared { reports, statuses, configs, worker_id, node_registry, .. } = &*shared;
+    let mut announcement =
+        statuses.read(|it| it.registry_record(worker_id, node_registry.as_ref()));
     let (mut board, mut topic, mut stored) =
         (reports.changed.subscribe(), statuses.changes(), configs.changes());
     loop {
         let count = *board.borrow_and_update();
-        let records =
+        shared.update_node_registries();
+        let mut records =
             statuses.read(|it| configs.read(|configs| reports.board.lock().take_due(it, configs)));
+        records.extend(announcement.take());
         while !records.is_empty()
             && let Err(error) = writer.write(records.clone()).await
         {

@@ -47,10 +47,21 @@ pub(super) struct Shared {
     /// The leader cannot honour the worker's settings on this cluster.
     pub fault: watch::Sender<Option<StartError>>,
     pub worker_id: String,
+    /// The URL of the worker's registry, if that is on the worker's node.
+    pub node_registry: Option<String>,
     /// A source's tasks start only after the leader has fenced the earlier ones.
     pub fences: bool,
     pub tracks_topics: bool,
     pub resets_topics: bool,
+}
+
+impl Shared {
+    /// Tells the tasks which registries the workers have announced.
+    pub fn update_node_registries(&self) {
+        if self.node_registry.is_some() {
+            self.statuses.read(|it| self.runtime.set_node_registries(it.registries()));
+        }
+    }
 }
 
 /// The herder's tasks. If it is dropped, they end at once.
@@ -85,6 +96,7 @@ impl Crew {
         let shared = Arc::new(Shared {
             configs,
             statuses,
+            node_registry: runtime.registry_on(&own.host),
             runtime,
             reports: Reports::new(&worker_id),
             handles: Mutex::default(),
@@ -97,6 +109,7 @@ impl Crew {
             tracks_topics: config.tracks_topics,
             resets_topics: config.resets_topics,
         });
+        shared.update_node_registries();
         let ((jobs, queue), (stop, stopped)) = (mpsc::channel(JOBS_MAX), oneshot::channel());
         let (has_joined, joined) = oneshot::channel();
         let (mut leader, mut member, mut reporter) =

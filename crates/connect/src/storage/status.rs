@@ -12,6 +12,9 @@ const TASK: &str = "status-task-";
 const TOPIC: &str = "status-topic-";
 /// A topic's name has no colon.
 const AFTER_TOPIC: &str = ":connector-";
+/// The worker's id follows. Java's workers skip such a record.
+const REGISTRY: &str = "status-registry-";
+const REGISTRY_FORMAT: u32 = 1;
 
 /// A longer trace is cut, so that its record fits into the topic.
 const TRACE_CHARS_MAX: usize = 16_000;
@@ -110,6 +113,13 @@ pub(crate) fn topic_value(topic: &str, connector: &str, task: usize, ms: u128) -
     format!(r#"{{"topic":{{{names},"task":{task},"discoverTimestamp":{ms}}}}}"#).into()
 }
 
+/// The value which says that a worker uses the registry on its own node.
+#[derive(Serialize, Deserialize)]
+struct NodeRegistry {
+    format: u32,
+    url: String,
+}
+
 /// The status of one key.
 #[derive(Clone, Debug)]
 pub(crate) struct Reported {
@@ -124,6 +134,8 @@ pub(crate) struct Reported {
 pub(crate) struct Statuses {
     reported: BTreeMap<Key, Reported>,
     topics: BTreeSet<Key>,
+    /// By the worker's id.
+    registries: BTreeMap<String, String>,
 }
 
 impl Statuses {
@@ -148,9 +160,32 @@ impl Statuses {
         own.collect()
     }
 
+    /// The URLs of the registries on the workers' nodes.
+    pub fn registries(&self) -> impl Iterator<Item = String> {
+        self.registries.values().cloned()
+    }
+
+    /// The record that announces or withdraws the registry on a worker's node, unless the topic has it.
+    pub fn registry_record(&self, worker_id: &str, url: Option<&String>) -> Option<Record> {
+        let value = |url: &String| {
+            let value = NodeRegistry { format: REGISTRY_FORMAT, url: url.clone() };
+            Bytes::from(serde_json::to_vec(&value).unwrap_or_default())
+        };
+        (self.registries.get(worker_id) != url)
+            .then(|| (format!("{REGISTRY}{worker_id}").into(), url.map(value)))
+    }
+
     /// Gives `None` for a record that it cannot read.
     fn take(&mut self, record: &Entry<'_>) -> Option<()> {
-        let key = Key::parse(std::str::from_utf8(record.key?).ok()?)?;
+        let key = std::str::from_utf8(record.key?).ok()?;
+        if let Some(worker_id) = key.strip_prefix(REGISTRY) {
+            self.registries.remove(worker_id);
+            let Some(value) = record.value else { return Some(()) };
+            let NodeRegistry { format, url } = serde_json::from_slice(value).ok()?;
+            return (format == REGISTRY_FORMAT)
+                .then(|| drop(self.registries.insert(worker_id.to_owned(), url)));
+        }
+        let key = Key::parse(key)?;
         let Some(value) = record.value else {
             self.reported.remove(&key);
             self.topics.remove(&key);

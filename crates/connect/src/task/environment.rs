@@ -6,6 +6,8 @@ use crate::connector_config::Checked;
 use crate::providers::Providers;
 use headwater_connector::{Finding, Kind, Properties, Setting, Settings};
 pub(super) use headwater_settings::internal::below;
+use parking_lot::RwLock;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 const FLUSH_INTERVAL: Setting =
@@ -89,12 +91,19 @@ pub(crate) struct Environment {
     pub memory_bytes: usize,
     /// The client settings that a connector may override, unless it may override all.
     pub overridable: Option<Vec<String>>,
+    /// The registries on the nodes of all workers. It is empty unless this worker's registry is on its node too.
+    pub node_registries: RwLock<BTreeSet<String>>,
 }
 
 impl Environment {
     /// The most of the budget that one task may hold. Its partition may be the only one that is down.
     pub fn share_bytes(&self) -> usize {
         self.memory_bytes / 2
+    }
+
+    /// The config for a connector's converters. They use this node's registry in place of another node's.
+    pub fn with_own_registry(&self, config: &Properties) -> Properties {
+        registry::with_own_node(&self.properties, &self.node_registries.read(), config)
     }
 
     /// The defaults of the tasks must work for a connector that overrides nothing. It gives the warnings.
@@ -141,6 +150,7 @@ impl Environment {
             stop_timeout: duration(&settings, STOP_TIMEOUT),
             memory_bytes: usize::try_from(settings.number(MEMORY)).unwrap_or_default(),
             overridable: allowed.map(|names| names.into_iter().map(str::to_owned).collect()),
+            node_registries: RwLock::default(),
         })
     }
 }

@@ -209,6 +209,16 @@ impl Runtime {
         Ok(Self(Arc::new(Shared { worker, plugins, authorizer, store, budget, statuses })))
     }
 
+    /// The URL of the worker's registry, if that is on the worker's `host`.
+    pub fn registry_on(&self, host: &str) -> Option<String> {
+        registry::on_host(&self.0.worker.properties, host)
+    }
+
+    /// Sets the registries that are on the nodes of this worker and of the others.
+    pub fn set_node_registries(&self, urls: impl Iterator<Item = String>) {
+        *self.0.worker.node_registries.write() = urls.collect();
+    }
+
     pub fn authorizer(&self) -> &Authorizer {
         &self.0.authorizer
     }

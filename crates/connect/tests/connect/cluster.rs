@@ -3,6 +3,7 @@
 use crate::support::{Probe, ask, broker, call, properties, put, until, until_states, worker};
 use headwater_connect::{Json, json};
 use headwater_membership::{Assignor, Bytes, Candidate, GroupOptions, Membership};
+use headwater_registry_client::{Deleted, RegistryClient};
 use headwater_state_topic::Connect;
 
 const FOUR: &str = "connector.class=Probe tasks.max=4";
@@ -183,4 +184,26 @@ async fn a_group_with_javas_workers_is_refused() {
         refusal.is_permanent() && refusal.to_string().contains("Java's Connect workers"),
         "{refusal}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_connector_that_names_the_registry_of_another_node_uses_that_of_its_worker() {
+    let (broker, registry) = (broker(), headwater_registry::testing::start().await.unwrap());
+    // The socket keeps the port, and does not listen.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let other = format!("schema.registry.url=http://{}", socket.local_addr().unwrap());
+    worker(&broker, &other).start().await.unwrap().shutdown().await;
+
+    let own = format!("schema.registry.url={}", registry.url());
+    let own = worker(&broker, &own).start().await.unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(file.path(), "a line\n").unwrap();
+    let config = format!(
+        "connector.class=FileStreamSource topic=t file={} value.converter=AvroConverter value.converter.{other}",
+        file.path().display()
+    );
+    put(&own, "in", &config).await;
+    let client = RegistryClient::new(&registry.url()).unwrap();
+    until(async || client.subjects("", Deleted::Hidden).await.unwrap(), ["t-value"]).await;
 }

@@ -38,7 +38,8 @@ impl Services {
                 subjects: self.tasks_where(|status| {
                     field(status, "/state") == "RUNNING" && field(status, "/details/restarting") == true
                 }),
-                remedy: "`headwater connector describe NAME` shows the cause. The task continues when that is fixed"
+                remedy: "`headwater connector describe NAME` shows the cause. The task continues when that is fixed. \
+                    A converter gets the worker's login only for the worker's registry or that of another worker's node"
                     .into(),
             },
             Finding {
