@@ -1,7 +1,8 @@
-//! The calls of Confluent's API, one method each. None of them uses a cache.
+//! The calls of Confluent's API, one method each. Only `last_subjects_of` uses a cache.
 
 use crate::client::RegistryClient;
-use crate::error::{RegistryError, found};
+use crate::error::{RegistryError, found, understood};
+use crate::limits::{LISTED_MAX, PAGE_SCHEMAS, PAGE_SUBJECTS_MIN};
 use crate::model::{Config, Definition, Deleted, Deletion, Mode, Registered, Verdict, Version};
 use headwater_schemas::SchemaType;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
@@ -40,11 +41,59 @@ impl RegistryClient {
         if !prefix.is_empty() {
             path = format!("{path}&subjectPrefix={}", encoded(prefix));
         }
-        let mut subjects: Vec<String> = self.get(&path).await?;
+        let mut subjects = Vec::from_iter(self.pages::<String>(&path, PAGE_SUBJECTS_MIN).await?);
         // Some registries ignore the prefix.
         subjects.retain(|subject| prefix.starts_with(':') || subject.starts_with(prefix));
-        subjects.sort();
         Ok(subjects)
+    }
+
+    /// The subjects that are aliases of others. A registry that cannot list them gives none.
+    pub(crate) async fn aliases(&self) -> Outcome<BTreeSet<String>> {
+        #[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+        struct Listed {
+            subject: String,
+            version: i32,
+            aliases: Option<Vec<String>>,
+        }
+        let path = format!(
+            "/schemas?subjectPrefix=%3A%2A%3A&aliases=true&deleted=true&latestOnly=true&limit={PAGE_SCHEMAS}"
+        );
+        let listed = understood(self.pages::<Listed>(&path, PAGE_SCHEMAS).await)?;
+        Ok(listed.into_iter().flatten().filter_map(|it| it.aliases).flatten().collect())
+    }
+
+    /// The items of a list. A page with `full` items or more may have a successor.
+    async fn pages<T: DeserializeOwned + Ord>(
+        &self,
+        path: &str,
+        full: usize,
+    ) -> Outcome<BTreeSet<T>> {
+        let (mut all, mut next, mut offset) = (BTreeSet::new(), path.to_owned(), 0);
+        loop {
+            let (page, before): (Vec<T>, _) = (self.get(&next).await?, all.len());
+            let count = page.len();
+            all.extend(page);
+            // Some registries ignore the offset.
+            if count < full || all.len() == before {
+                return Ok(all);
+            }
+            offset += count;
+            if offset > LISTED_MAX {
+                let reason = format!("a list has more than {LISTED_MAX} items");
+                return Err(RegistryError::Answer { url: self.urls().join(","), reason });
+            }
+            next = format!("{path}&offset={offset}");
+        }
+    }
+
+    /// The list at a path that only some registries have, such as `exporters`. Other registries give `None`.
+    #[doc(hidden)]
+    pub async fn list_at(&self, segments: &[&str]) -> Outcome<Option<Vec<Value>>> {
+        let path: String = segments.iter().map(|it| format!("/{}", encoded(it))).collect();
+        match self.get(&path).await {
+            Err(error) if error.is_not_found() => Ok(Some(Vec::new())),
+            outcome => understood(outcome),
+        }
     }
 
     /// The numbers of a subject's versions, from the oldest on.
@@ -137,13 +186,20 @@ impl RegistryClient {
 
     /// Registers a version with its own id and number. The subject must be in [`Mode::Import`].
     pub async fn register_exactly(&self, version: &Registered) -> Outcome<i32> {
+        self.post_exactly(version).await.map(|Id { id }| id)
+    }
+
+    pub(crate) async fn post_exactly<T: DeserializeOwned>(
+        &self,
+        version: &Registered,
+    ) -> Outcome<T> {
         let mut body = body(&version.definition);
         if let Some(members) = body.as_object_mut() {
             members.insert("id".to_owned(), version.id.into());
             members.insert("version".to_owned(), version.version.into());
         }
         let path = format!("/subjects/{}/versions", encoded(&version.subject));
-        self.call("POST", &path, Some(body)).await.map(|Id { id }| id)
+        self.call("POST", &path, Some(body)).await
     }
 
     /// The version of the subject that has this schema.

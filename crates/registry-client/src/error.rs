@@ -82,6 +82,19 @@ impl RegistryError {
         Self::Record(reason.to_string())
     }
 
+    /// Names the subject or the version that an answer is about.
+    pub(crate) fn about(self, what: impl Display) -> Self {
+        match self {
+            Self::Refused { status, code, message } => {
+                Self::Refused { status, code, message: format!("{what}: {message}") }
+            }
+            Self::Answer { url, reason } => {
+                Self::Answer { url, reason: format!("{what}: {reason}") }
+            }
+            other => other,
+        }
+    }
+
     /// Blames the record if the registry does not know the schema that the record names.
     pub(crate) fn for_record(self, id: impl Display) -> Self {
         match self.code() {
@@ -110,5 +123,13 @@ pub(crate) fn offered<T>(outcome: Result<T, RegistryError>) -> Result<Option<T>,
     match outcome {
         Err(RegistryError::Refused { status: 403..=405 | 501, .. }) => Ok(None),
         outcome => found(outcome),
+    }
+}
+
+/// Gives `None` if the registry lacks the call or one of its parameters.
+pub(crate) fn understood<T>(outcome: Result<T, RegistryError>) -> Result<Option<T>, RegistryError> {
+    match outcome {
+        Err(RegistryError::Refused { status: 400 | 404 | 405 | 422 | 501, .. }) => Ok(None),
+        outcome => outcome.map(Some),
     }
 }

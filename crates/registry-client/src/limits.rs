@@ -26,3 +26,9 @@ pub const RETRY_PAUSE_MAX: Duration = Duration::from_secs(20);
 pub const RENEWAL_TIME_MAX: Duration = Duration::from_secs(2);
 /// After such a wait in vain, it uses the earlier answer for so long.
 pub const RENEWAL_PAUSE: Duration = Duration::from_secs(15);
+/// A registry may cut its list of subjects. The client asks for more after a list of at least this length.
+pub const PAGE_SUBJECTS_MIN: usize = 1_000;
+/// The schemas that the client asks for at once.
+pub const PAGE_SCHEMAS: usize = 200;
+/// The items of all pages of one list.
+pub const LISTED_MAX: usize = 2_000_000;

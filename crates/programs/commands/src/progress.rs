@@ -33,6 +33,24 @@ impl Progress {
         Self::counted(what, total, |count| crate::output::counted(count, "row"))
     }
 
+    /// Reports work on subjects whose count is known only later. The result takes the finished ones, and all.
+    pub(crate) fn subjects(what: &'static str) -> impl FnMut(usize, usize) + Send {
+        Self::later(what, |count| crate::output::counted(count, "subject"))
+    }
+
+    /// As [`subjects`](Self::subjects), for their versions.
+    pub(crate) fn versions(what: &'static str) -> impl FnMut(usize, usize) + Send {
+        Self::later(what, |count| crate::output::counted(count, "version"))
+    }
+
+    fn later(what: &'static str, shown: fn(u64) -> String) -> impl FnMut(usize, usize) + Send {
+        let mut progress: Option<Self> = None;
+        move |done: usize, total: usize| {
+            let progress = progress.get_or_insert_with(|| Self::counted(what, total as u64, shown));
+            progress.add((done as u64).saturating_sub(progress.done));
+        }
+    }
+
     /// Work of an unknown size begins. It shows the time so far.
     pub(crate) fn timed(what: &'static str) -> Self {
         let (mut progress, style) = (Self::new(what, 0), ProgressStyle::with_template(TIMED).ok());

@@ -1,13 +1,15 @@
 //! Restores a backup with its ids.
 //!
 //! The import looks for conflicts before it changes anything. A subject stays in IMPORT mode until all else is done, so
-//! a repeated import knows which subjects an interrupted one has left unfinished.
+//! a repeated import knows which subjects an interrupted one has left unfinished. The same holds after a
+//! refusal, so the user can correct the file and repeat the import.
 
-use super::{Backup, Rules, Saved};
+use super::{Backup, GLOBAL, Progress, Saved, owner};
 use crate::client::RegistryClient;
-use crate::error::{RegistryError, found};
-use crate::model::{Definition, Deleted, Deletion, Mode, Registered, context_of};
-use serde::Serialize;
+use crate::error::{RegistryError, found, understood};
+use crate::model::{Config, Definition, Deleted, Deletion, Mode, Registered, context_of};
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The outcome of an import.
@@ -20,6 +22,9 @@ pub struct Imported {
     pub present: usize,
     /// The configs and modes that differ from the backup's, and that the import left as they are.
     pub kept: Vec<String>,
+    /// The GUIDs and the members of configs that the registry has accepted and does not have.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub lost: Vec<String>,
 }
 
 type Key<'a> = (&'a str, i32);
@@ -45,59 +50,167 @@ impl RegistryClient {
     ///
     /// # Errors
     /// [`RegistryError::Conflicts`] if an id or a version has another schema. The registry is unchanged then.
+    /// [`RegistryError::Schema`] names each version, config or mode that the registry rejects, and the fix.
     pub async fn import(&self, backup: &Backup) -> Result<Imported, RegistryError> {
+        self.import_with(backup, &mut |_, _| {}).await
+    }
+
+    /// As [`import`](Self::import). `progress` counts versions.
+    #[doc(hidden)]
+    pub async fn import_with(
+        &self,
+        backup: &Backup,
+        progress: Progress<'_>,
+    ) -> Result<Imported, RegistryError> {
         let ordered = in_order(backup)?;
         let (_, existing) = self.contexts_and_subjects().await?;
-        let Survey { present, unfinished, conflicts } = self.survey(backup, &existing).await?;
-        if !conflicts.is_empty() {
-            return Err(RegistryError::Conflicts(conflicts));
+        let survey = self.survey(backup, &existing).await?;
+        if !survey.conflicts.is_empty() {
+            return Err(RegistryError::Conflicts(survey.conflicts));
         }
-        let mut outcome = Imported { present: present.len(), ..Imported::default() };
-        for subject in unfinished.keys() {
-            self.set_mode(Some(subject), Mode::Import).await?;
+        let mut outcome = Imported { present: survey.present.len(), ..Imported::default() };
+        for subject in survey.unfinished.keys() {
+            self.change_mode(Some(subject), Mode::Import).await?;
         }
-        for saved in ordered.iter().filter(|saved| !present.contains_key(&key(saved))) {
-            let Registered { subject, version, id, .. } = &saved.registered;
-            let given = self.register_exactly(&saved.registered).await?;
-            if given != *id {
-                let text = format!(
-                    "the registry gave version {version} of {subject} the id {given}, not {id}"
-                );
-                return Err(RegistryError::Schema(text));
-            }
-            outcome.added += 1;
-        }
+        self.add_versions(&ordered, &survey, &mut outcome, progress).await?;
+        let Survey { present, unfinished, .. } = survey;
         // A registry refuses to delete a version while another one refers to it.
-        for saved in ordered.iter().rev().filter(|saved| saved.deleted) {
+        for saved in ordered.iter().rev() {
             let (subject, version) = key(saved);
-            if unfinished.contains_key(subject) && present.get(&key(saved)) != Some(&true) {
-                self.delete_version(subject, version, Deletion::Soft).await?;
+            if saved.deleted
+                && unfinished.contains_key(subject)
+                && present.get(&key(saved)) != Some(&true)
+            {
+                let deleted = self.delete_version(subject, version, Deletion::Soft).await;
+                let what = format!("the soft deletion of version {version} of {subject}");
+                let fix = "Set its \"deleted\" to false in the file";
+                fail_on(rejection(deleted, &what, fix)?.err())?;
             }
-        }
-        // Configs come after the deletions, because a registry drops a subject's config with its last live version.
-        for (name, rules) in &backup.rules {
-            let mode = rules.mode.filter(|_| !unfinished.contains_key(name.as_str()));
-            self.restore(Some(name), &Rules { mode, ..rules.clone() }, false, &mut outcome).await?;
         }
         let subjects = backup.subjects();
         let is_own = existing.iter().all(|subject| subjects.contains(subject.as_str()));
         let replaces = is_own && (existing.is_empty() || !unfinished.is_empty());
+        let mut scopes = Vec::new();
+        for (name, rules) in &backup.rules {
+            scopes.push((Some(name.as_str()), rules, replaces && name == GLOBAL));
+        }
+        scopes.push((None, &backup.registry, replaces));
+        // A registry drops a subject's config with its last live version, and a read-only mode forbids a change. So the
+        // configs come between the deletions and the modes.
+        let mut rejected = Vec::new();
+        for &(name, rules, replaces) in &scopes {
+            let Some(config) = &rules.config else { continue };
+            let restored = self.restore_config(name, config, replaces, &mut outcome).await;
+            let fix = "Correct or remove that member of the config in the file";
+            rejected
+                .extend(rejection(restored, &format!("the config of {}", owner(name)), fix)?.err());
+        }
+        fail_on(rejected)?;
         // READONLY_OVERRIDE would hide the subjects that are still in IMPORT mode, so it comes last.
-        let mode = backup.registry.mode.filter(|mode| *mode != Mode::ReadOnlyOverride);
-        self.restore(None, &Rules { mode, ..backup.registry.clone() }, replaces, &mut outcome)
-            .await?;
-        for (subject, before) in unfinished {
-            let saved = backup.rules.get(subject).and_then(|rules| rules.mode);
-            match before.filter(|mode| *mode != Mode::Import).or(saved) {
-                Some(mode) => self.set_mode(Some(subject), mode).await?,
-                None => drop(found(self.delete_mode(subject).await)?),
+        let (mut last, mut first) = (Vec::new(), Vec::new());
+        for (name, rules, replaces) in scopes {
+            match rules.mode {
+                _ if name.is_some_and(|name| unfinished.contains_key(name)) => {}
+                Some(mode @ Mode::ReadOnlyOverride) => last.push((name, mode, replaces)),
+                Some(mode) => first.push((name, mode, replaces)),
+                None => {}
             }
         }
-        if mode != backup.registry.mode {
-            let last = Rules { config: None, mode: backup.registry.mode };
-            self.restore(None, &last, replaces, &mut outcome).await?;
+        for (name, mode, replaces) in first {
+            self.restore_mode(name, mode, replaces, &mut outcome).await?;
+        }
+        for (subject, before) in unfinished {
+            let saved = backup.rules.get(subject).and_then(|rules| rules.mode);
+            self.finish(subject, before, saved).await?;
+        }
+        for (name, mode, replaces) in last {
+            self.restore_mode(name, mode, replaces, &mut outcome).await?;
         }
         Ok(outcome)
+    }
+
+    /// It goes on after a rejected version, so that one attempt names all of them.
+    async fn add_versions(
+        &self,
+        ordered: &[&Saved],
+        survey: &Survey<'_>,
+        outcome: &mut Imported,
+        progress: Progress<'_>,
+    ) -> Result<(), RegistryError> {
+        #[derive(Deserialize)]
+        struct Given {
+            id: i32,
+            guid: Option<String>,
+        }
+        let (mut rejected, mut empty) = (Vec::new(), survey.unfinished.clone());
+        for (done, saved) in ordered.iter().enumerate() {
+            progress(done, ordered.len());
+            let Registered { subject, version, id, guid, .. } = &saved.registered;
+            if survey.present.contains_key(&key(saved)) {
+                empty.remove(subject.as_str());
+                continue;
+            }
+            let what = format!("version {version} of {subject}");
+            let fix = format!(
+                "Correct that version in the file, or remove it there and make sure that no new schema gets the id {id}"
+            );
+            let given = match rejection(
+                self.post_exactly::<Given>(&saved.registered).await,
+                &what,
+                &fix,
+            )? {
+                Ok(given) => given,
+                Err(reason) => {
+                    rejected.push(reason);
+                    continue;
+                }
+            };
+            if given.id != *id {
+                return Err(RegistryError::Schema(format!(
+                    "the registry gave {what} the id {}, not {id}. Import into an empty registry that has the mode IMPORT",
+                    given.id
+                )));
+            }
+            if let Some(guid) = guid
+                && given.guid.as_ref() != Some(guid)
+                && understood(self.by_guid(guid).await)?.is_none()
+            {
+                outcome.lost.push(format!("the GUID {guid} of {what}"));
+            }
+            empty.remove(subject.as_str());
+            outcome.added += 1;
+        }
+        if !rejected.is_empty() {
+            // The next import will not know a subject whose versions are all removed from the file.
+            for (subject, before) in empty {
+                self.finish(subject, before, None).await?;
+            }
+        }
+        fail_on(rejected)
+    }
+
+    /// Ends the IMPORT mode of a subject. Its mode from before the import comes first.
+    async fn finish(
+        &self,
+        subject: &str,
+        before: Option<Mode>,
+        saved: Option<Mode>,
+    ) -> Result<(), RegistryError> {
+        match before.filter(|mode| *mode != Mode::Import).or(saved) {
+            Some(mode) => self.change_mode(Some(subject), mode).await,
+            None => {
+                found(self.delete_mode(subject).await).map(drop).map_err(|it| it.about(subject))
+            }
+        }
+    }
+
+    async fn change_mode(&self, name: Option<&str>, mode: Mode) -> Result<(), RegistryError> {
+        let fix = match mode {
+            Mode::Import => "Start the registry with mode.mutability=true",
+            _ => "Remove that mode from the file",
+        };
+        let what = format!("the mode of {}", owner(name));
+        fail_on(rejection(self.set_mode(name, mode).await, &what, fix)?.err())
     }
 
     async fn survey<'a>(
@@ -144,7 +257,7 @@ impl RegistryClient {
                     ));
                 }
             }
-            let mode = self.mode(Some(subject)).await?;
+            let mode = self.mode(Some(subject)).await.map_err(|error| error.about(subject))?;
             if lacks_versions
                 && matches!(mode.or(general), Some(Mode::ReadOnly | Mode::ReadOnlyOverride))
             {
@@ -187,7 +300,10 @@ impl RegistryClient {
                     .map(|to| (to.name.clone(), to.subject_from(subject), to.version)),
             )
         };
-        if ours.schema_type != held.schema_type || places(ours) != places(held) {
+        if ours.schema_type != held.schema_type
+            || places(ours) != places(held)
+            || contract(ours) != contract(held)
+        {
             return Ok(false);
         }
         if ours.schema == held.schema {
@@ -200,38 +316,83 @@ impl RegistryClient {
         }
     }
 
-    /// The config comes first, because a read-only mode forbids its change.
-    async fn restore(
+    async fn restore_config(
         &self,
         name: Option<&str>,
-        wanted: &Rules,
+        wanted: &Config,
         replaces: bool,
         outcome: &mut Imported,
     ) -> Result<(), RegistryError> {
-        let (held, owner) = (self.rules(name).await?, name.unwrap_or("the registry"));
-        if let Some(config) = wanted.config.as_ref().filter(|_| wanted.config != held.config) {
-            let has_all = |held: &crate::Config| {
-                held.compatibility == config.compatibility
-                    && config
-                        .others
-                        .iter()
-                        .all(|(name, value)| held.others.get(name) == Some(value))
-            };
-            match &held.config {
-                Some(held) if has_all(held) => {}
-                Some(_) if !replaces => outcome.kept.push(format!("the config of {owner}")),
-                _ => self.set_config(name, config).await?,
+        let has_all = |held: &Config| {
+            held.compatibility == wanted.compatibility
+                && wanted.others.iter().all(|(name, value)| held.others.get(name) == Some(value))
+        };
+        match self.config(name).await? {
+            Some(held) if has_all(&held) => {}
+            held if !replaces && (held.is_some() || name == Some(GLOBAL)) => {
+                outcome.kept.push(format!("the config of {}", owner(name)))
             }
-        }
-        match wanted.mode.filter(|_| wanted.mode != held.mode) {
-            Some(_) if held.mode.is_some() && !replaces => {
-                outcome.kept.push(format!("the mode of {owner}"))
+            _ => {
+                self.set_config(name, wanted).await?;
+                // A registry ignores the members that it does not know.
+                if !wanted.others.is_empty() {
+                    let held = self.config(name).await?.unwrap_or_default();
+                    let lost = wanted.others.keys().filter(|it| !held.others.contains_key(*it));
+                    outcome
+                        .lost
+                        .extend(lost.map(|it| format!("{it} in the config of {}", owner(name))));
+                }
             }
-            Some(mode) => self.set_mode(name, mode).await?,
-            None => {}
         }
         Ok(())
     }
+
+    async fn restore_mode(
+        &self,
+        name: Option<&str>,
+        wanted: Mode,
+        replaces: bool,
+        outcome: &mut Imported,
+    ) -> Result<(), RegistryError> {
+        match self.mode(name).await? {
+            Some(held) if held == wanted => {}
+            held if !replaces && (held.is_some() || name == Some(GLOBAL)) => {
+                outcome.kept.push(format!("the mode of {}", owner(name)))
+            }
+            _ => self.change_mode(name, wanted).await?,
+        }
+        Ok(())
+    }
+}
+
+/// The inner error is a refusal that a repeat would get again, with its fix.
+fn rejection<T>(
+    outcome: Result<T, RegistryError>,
+    what: &str,
+    fix: &str,
+) -> Result<Result<T, String>, RegistryError> {
+    match outcome {
+        Err(error @ RegistryError::Refused { status: 400 | 409 | 413 | 422, .. }) => {
+            Ok(Err(format!("the registry rejects {what}: {error}. {fix}")))
+        }
+        Err(error) => Err(error.about(what)),
+        Ok(done) => Ok(Ok(done)),
+    }
+}
+
+fn fail_on(rejected: impl IntoIterator<Item = String>) -> Result<(), RegistryError> {
+    let lines = Vec::from_iter(rejected);
+    if lines.is_empty() { Ok(()) } else { Err(RegistryError::Schema(lines.join("\n"))) }
+}
+
+/// The names of a schema's rules, tagged paths and properties. Registries spell the rest in different ways.
+fn contract(schema: &Definition) -> BTreeSet<&str> {
+    let lists = schema.rule_set.iter().filter_map(Value::as_object).flat_map(|set| set.values());
+    let rules = lists.filter_map(Value::as_array).flatten();
+    let maps = schema.metadata.iter().flat_map(|it| [it.get("tags"), it.get("properties")]);
+    let keys = maps.flatten().filter_map(Value::as_object).flat_map(|map| map.keys());
+    let keys = keys.map(String::as_str).filter(|key| *key != "confluent:version");
+    rules.filter_map(|rule| rule.get("name")?.as_str()).chain(keys).collect()
 }
 
 /// Each version comes after the versions that it refers to, and after the older ones of its subject.

@@ -5,7 +5,7 @@ mod import;
 pub use import::Imported;
 
 use crate::client::RegistryClient;
-use crate::error::{RegistryError, found};
+use crate::error::{RegistryError, found, understood};
 use crate::model::{Config, Deleted, Mode, Registered, Version};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,6 +13,12 @@ use std::str::FromStr;
 
 /// The version of the document's layout.
 const FORMAT: u32 = 1;
+
+/// The config and the mode of this context hold for all others. A registry does not list it.
+const GLOBAL: &str = ":.__GLOBAL:";
+
+/// Gets the count of finished steps, and the count of all.
+type Progress<'a> = &'a mut (dyn FnMut(usize, usize) + Send);
 
 /// The subjects, versions, ids, configs and modes of all contexts of a registry.
 ///
@@ -79,23 +85,45 @@ impl FromStr for Backup {
 impl RegistryClient {
     /// Reads all that the registry holds. Changes during the export may be missing from it.
     ///
-    /// The API cannot list subjects that have a config and no version, such as aliases, so the export lacks them.
+    /// The API cannot list a subject that has a config and no version, unless it is an alias. The export lacks those.
     pub async fn export(&self) -> Result<Backup, RegistryError> {
-        let (contexts, subjects) = self.contexts_and_subjects().await?;
+        self.export_with(&mut |_, _| {}).await
+    }
+
+    /// As [`export`](Self::export). `progress` counts subjects.
+    #[doc(hidden)]
+    pub async fn export_with(&self, progress: Progress<'_>) -> Result<Backup, RegistryError> {
+        let (others, subjects) = self.scopes().await?;
         let (mut rules, mut versions) = (BTreeMap::new(), Vec::new());
-        for name in contexts.iter().chain(&subjects) {
-            rules.insert(name.clone(), self.rules(Some(name)).await?);
+        for name in others {
+            let own = self.rules(Some(&name)).await?;
+            rules.insert(name, own);
+        }
+        for (done, subject) in subjects.iter().enumerate() {
+            rules.insert(subject.clone(), self.rules(Some(subject)).await?);
+            versions.extend(self.saved_versions(subject).await?);
+            progress(done + 1, subjects.len());
         }
         let registry = self.rules(None).await?;
         if registry.mode == Some(Mode::ReadOnlyOverride) {
             // The registry then gives this mode for every subject, and hides their own.
-            rules.values_mut().for_each(|rules| rules.mode = None);
+            let hidden = rules.iter_mut().filter(|(name, _)| *name != GLOBAL);
+            hidden.for_each(|(_, rules)| rules.mode = None);
         }
         rules.retain(|_, rules| *rules != Rules::default());
-        for subject in &subjects {
-            versions.extend(self.saved_versions(subject).await?);
-        }
         Ok(Backup { headwater_schema_export: FORMAT, registry, rules, versions })
+    }
+
+    /// All that may have a config or a mode: first the contexts and the aliases, and then the subjects with versions.
+    #[doc(hidden)]
+    pub async fn scopes(&self) -> Result<(Vec<String>, BTreeSet<String>), RegistryError> {
+        let (mut others, subjects) = self.contexts_and_subjects().await?;
+        if understood(self.rules(Some(GLOBAL)).await)?.is_some() {
+            others.push(GLOBAL.to_owned());
+        }
+        let aliases = self.aliases().await?;
+        others.extend(aliases.into_iter().filter(|alias| !subjects.contains(alias)));
+        Ok((others, subjects))
     }
 
     /// The prefixes of all contexts but the default one, and the subjects of all contexts.
@@ -112,20 +140,30 @@ impl RegistryClient {
     }
 
     async fn rules(&self, name: Option<&str>) -> Result<Rules, RegistryError> {
-        Ok(Rules { config: self.config(name).await?, mode: self.mode(name).await? })
+        let about = |error: RegistryError| error.about(owner(name));
+        let config = self.config(name).await.map_err(about)?;
+        Ok(Rules { config, mode: self.mode(name).await.map_err(about)? })
     }
 
     async fn saved_versions(&self, subject: &str) -> Result<Vec<Saved>, RegistryError> {
         // In this order a version that is registered meanwhile cannot count as deleted.
-        let all = found(self.versions(subject, Deleted::Included).await)?.unwrap_or_default();
-        let live = found(self.versions(subject, Deleted::Hidden).await)?.unwrap_or_default();
+        let about = |error: RegistryError| error.about(subject);
+        let all = found(self.versions(subject, Deleted::Included).await).map_err(about)?;
+        let live = found(self.versions(subject, Deleted::Hidden).await).map_err(about)?;
+        let (all, live) = (all.unwrap_or_default(), live.unwrap_or_default());
         let mut saved = Vec::new();
         for number in all {
-            let mut registered =
-                self.version(subject, Version::Number(number), Deleted::Included).await?;
+            let registered =
+                self.version(subject, Version::Number(number), Deleted::Included).await;
+            let mut registered = registered
+                .map_err(|error| error.about(format!("version {number} of {subject}")))?;
             subject.clone_into(&mut registered.subject);
             saved.push(Saved { registered, deleted: live.binary_search(&number).is_err() });
         }
         Ok(saved)
     }
+}
+
+fn owner(name: Option<&str>) -> &str {
+    name.unwrap_or("the registry")
 }

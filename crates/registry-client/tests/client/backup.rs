@@ -3,8 +3,10 @@
 use crate::{Gate, impatient, record};
 use headwater_registry::testing::start;
 use headwater_registry_client::{
-    Backup, Compatibility, Deleted, Deletion, Mode, Reference, RegistryClient, RegistryError,
+    Backup, Compatibility, Config, Deleted, Deletion, Mode, Reference, RegistryClient,
+    RegistryError,
 };
+use serde_json::{Value, json};
 
 /// Has a reference against the order of names, a gap in the ids, deletions, a context, metadata, configs and modes.
 async fn filled(client: &RegistryClient) -> Backup {
@@ -14,7 +16,7 @@ async fn filled(client: &RegistryClient) -> Backup {
     client.register("z", &record("Z", "")).await.unwrap();
     let mut user =
         record("A", r#"{"name":"z","type":"Z"}"#).with_references([Reference::new("Z", "z", 1)]);
-    user.metadata = Some(serde_json::json!({ "properties": { "owner": "billing" } }));
+    user.metadata = Some(json!({ "properties": { "owner": "billing" } }));
     client.register("a", &user).await.unwrap();
     client.register("a", &record("A", "")).await.unwrap();
     client.delete_version("a", 1, Deletion::Soft).await.unwrap();
@@ -79,6 +81,73 @@ async fn an_import_overwrites_nothing() {
     assert_eq!(imported.kept, ["the config of the registry", "the mode of the registry"]);
     assert_eq!(client.versions("a", Deleted::Hidden).await.unwrap(), [2]);
     assert!(client.register("new", &record("New", "")).await.unwrap() > 4);
+}
+
+fn config(members: Value) -> Config {
+    serde_json::from_value(members).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn contracts_aliases_and_the_global_config_carry_over() {
+    let (source, target) = (start().await.unwrap(), start().await.unwrap());
+    let (old, new) = (impatient(&source.url()), impatient(&target.url()));
+    let mut schema = record("A", "");
+    schema.metadata = Some(json!({ "properties": { "key": "k" }, "sensitive": ["key"] }));
+    let rule =
+        json!({ "name": "r", "kind": "CONDITION", "mode": "WRITE", "type": "CEL", "expr": "true" });
+    schema.rule_set = Some(json!({ "domainRules": [rule] }));
+    old.register(":.eu:a", &schema).await.unwrap();
+    let configs = [
+        (":.eu:a", "compatibilityPolicy", json!("LENIENT")),
+        (":.eu:b", "alias", json!("a")),
+        (":.__GLOBAL:", "validateFields", json!(true)),
+    ];
+    for (name, member, value) in &configs {
+        old.set_config(Some(name), &config(json!({ *member: value }))).await.unwrap();
+    }
+    old.set_mode(Some(":.eu:"), Mode::ReadOnly).await.unwrap();
+    let backup = old.export().await.unwrap();
+    let imported = new.import(&backup).await.unwrap();
+    assert!(imported.kept.is_empty() && imported.lost.is_empty(), "{imported:?}");
+    assert_eq!(new.export().await.unwrap(), backup);
+    for (name, member, value) in configs {
+        assert_eq!(new.config(Some(name)).await.unwrap().unwrap().others[member], value);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_rejection_names_its_subject_and_a_fix_that_works() {
+    let target = start().await.unwrap();
+    let client = impatient(&target.url());
+    let version = |subject: &str, id: i32, schema: &str| json!({ "subject": subject, "version": 1, "id": id, "schema": schema, "deleted": false });
+    let mut file = json!({
+        "headwater_schema_export": 1,
+        "registry": {},
+        "rules": { "a": { "config": { "compatibilityPolicy": "OTHER", "future": 1 }, "mode": "FORWARD" } },
+        "versions": [version("a", 3, "\"int\""), version("b", 1, "{"), version("c", 2, "[")],
+    });
+    let guid = "00000000-0000-0000-0000-000000000001";
+    file["versions"][0]["guid"] = guid.into();
+    let import = async |file: &Value| client.import(&file.to_string().parse().unwrap()).await;
+    let fails = async |file: &Value, parts: &[&str]| {
+        let error = import(file).await.unwrap_err().to_string();
+        assert!(parts.iter().all(|part| error.contains(part)), "{error}");
+    };
+    fails(&file, &["version 1 of b", "version 1 of c", "remove it"]).await;
+    file["versions"].as_array_mut().unwrap().truncate(1);
+    fails(&file, &["the config of a", "compatibilityPolicy"]).await;
+    file["rules"]["a"]["config"]["compatibilityPolicy"] = "STRICT".into();
+    fails(&file, &["the mode of a", "Remove that mode"]).await;
+    file["rules"]["a"]["mode"] = Value::Null;
+    import(&file).await.unwrap();
+    for subject in ["a", "b", "c"] {
+        assert_eq!(client.mode(Some(subject)).await.unwrap(), None, "{subject}");
+    }
+
+    let empty = start().await.unwrap();
+    let imported = impatient(&empty.url()).import(&file.to_string().parse().unwrap()).await;
+    let lost = [format!("the GUID {guid} of version 1 of a"), "future in the config of a".into()];
+    assert_eq!(imported.unwrap().lost, lost);
 }
 
 #[test]

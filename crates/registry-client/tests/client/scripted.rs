@@ -107,3 +107,14 @@ async fn endless_references_end() {
     assert!(error.to_string().contains("more than 1000 schemas"), "{error}");
     assert_eq!(heads.lock().len(), 1_001);
 }
+
+#[tokio::test]
+async fn a_list_of_subjects_that_the_registry_cuts_is_read_to_its_end() {
+    let (url, heads) = serve(|page| {
+        let names = (page * 1_000..2_500).take(1_000).map(|number| format!("s{number}"));
+        (200, json!(Vec::from_iter(names)).to_string())
+    })
+    .await;
+    assert_eq!(impatient(&url).subjects("", Deleted::Hidden).await.unwrap().len(), 2_500);
+    assert!(heads.lock()[2].contains("&offset=2000 "));
+}

@@ -3,6 +3,7 @@
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
 use crate::output::{counted, print, printable};
+use crate::progress::Progress;
 use crate::schema_file::read_text;
 use clap::Args;
 use headwater_registry_client::{Backup, RegistryClient, RegistryError};
@@ -34,7 +35,13 @@ struct Exported {
 
 impl Export {
     pub async fn run(self, registry: &RegistryClient, format: Format) -> Result<(), Failures> {
-        let backup = registry.export().await?;
+        let exported = registry.export_with(&mut Progress::subjects("exporting")).await;
+        let backup = exported.map_err(|error| match &error {
+            // The reason begins with the version that the answer was about.
+            RegistryError::Answer { reason, .. } if reason.starts_with("version ") => Failure::failed(error)
+                .with_remedy("`headwater schema check-migration` lists all such versions; delete them permanently"),
+            _ => Failure::from(error),
+        })?;
         if self.file == Path::new("-") {
             return print(Format::Json, &backup, |_, _| Ok(()));
         }
@@ -75,10 +82,14 @@ impl Import {
         let backup: Backup = read_text(&self.file, EXPORT_BYTES_MAX)?
             .parse()
             .map_err(|error| Failure::failed(format!("{}: {error}", self.file.display())))?;
-        let imported = registry.import(&backup).await.map_err(|error| match error {
+        let imported = registry.import_with(&backup, &mut Progress::versions("importing")).await;
+        let imported = imported.map_err(|error| match error {
             RegistryError::Conflicts(_)
             | RegistryError::Unreachable { .. }
-            | RegistryError::Refused { status: 401 | 403, .. } => error.into(),
+            | RegistryError::Refused { status: 401 | 403, .. } => Failure::from(error),
+            RegistryError::Schema(_) => Failure::failed(error).with_remedy(
+                "after that fix, run the import again; until then its subjects may stay in IMPORT mode",
+            ),
             _ => Failure::from(error).with_remedy(
                 "subjects may be left in IMPORT mode; run the same import again to finish them",
             ),
@@ -92,6 +103,9 @@ impl Import {
             )?;
             imported.kept.iter().try_for_each(|kept| {
                 writeln!(out, "kept {}, which differs from the export", printable(kept))
+            })?;
+            imported.lost.iter().try_for_each(|lost| {
+                writeln!(out, "warning: the registry does not have {}", printable(lost))
             })
         })
     }

@@ -3,6 +3,7 @@
 mod backup;
 mod change;
 mod diff;
+mod migration;
 mod show;
 
 use crate::connect::block_on;
@@ -36,6 +37,8 @@ enum Command {
     Export(backup::Export),
     /// Restore an export with the same ids; it overwrites nothing, and may be repeated
     Import(backup::Import),
+    /// List what Headwater's registry would not take over from this one; the exit code is 1 if there is anything
+    CheckMigration,
 }
 
 impl Schema {
@@ -54,6 +57,7 @@ impl Schema {
                 Command::Diff(command) => command.run(registry, format).await,
                 Command::Export(command) => command.run(registry, format).await,
                 Command::Import(command) => command.run(registry, format).await,
+                Command::CheckMigration => migration::check(registry, format).await,
             }
         })
     }
