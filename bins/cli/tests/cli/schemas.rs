@@ -200,3 +200,110 @@ async fn a_failing_registry_is_an_error_and_the_group_keeps_its_place() {
         desk.fails(&format!("{command} {failing}"), "", 3, &["cannot be reached"]);
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_subject_of_a_topic_gives_the_context_and_the_rules() {
+    let desk = Desk::new().await;
+    let pay = |first: &str, second: &str| {
+        let fields = [first, second].map(|name| json!({"name": name, "type": "int"}));
+        json!({"type": "record", "name": "Pay", "fields": fields}).to_string()
+    };
+    desk.ok("schema register ledger-value - --type avro", &pay("debit", "credit"));
+    desk.ok("schema register :.eu:pay-value - --type avro", &pay("credit", "debit"));
+    let line = "{\"credit\":1,\"debit\":2}\n";
+    desk.ok("produce pay --schemas", line);
+    desk.ok("produce pay --value-schema-id 1", line);
+    assert_eq!(desk.ok("consume pay -e", ""), "\0\0\0\0\x01\x02\x04\n".repeat(2));
+    assert_eq!(desk.ok("consume pay -e --schemas", ""), line.repeat(2));
+    assert_eq!(desk.ok("schema get :.eu: --id 1", ""), desk.ok("schema get :.eu:pay-value", ""));
+    assert_eq!(
+        desk.json("schema check-migration"),
+        json!({"subjects": 2, "versions": 2, "findings": []})
+    );
+
+    let rule = json!({"name": "hide", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT"});
+    let mut file = json!({"headwater_schema_export": 1, "registry": {}, "versions": []});
+    file["rules"] =
+        json!({":.eu:pay-value": {"config": {"defaultRuleSet": {"domainRules": [rule]}}}});
+    desk.ok("schema import -", &file.to_string());
+    for command in ["produce pay --schemas", "produce pay --value-schema-id 1"] {
+        desk.fails(command, line, 1, &["the rule hide", ":.eu:pay-value"]);
+    }
+}
+
+/// The answers of a registry with one thing of each kind that does not carry over.
+fn foreign_answer(path: &str) -> Option<Value> {
+    let version = |number: i32, schema: &str| json!({"subject": "s", "version": number, "id": number, "schema": schema});
+    let with = |mut answer: Value, member: &str, value: Value| {
+        answer[member] = value;
+        answer
+    };
+    Some(match path {
+        "/subjects" => json!(["s"]),
+        "/exporters" | "/dek-registry/v1/keks" | "/associations/subjects/s" => json!(["one"]),
+        "/config" => json!({"compatibilityLevel": "FULL", "compatibilityPolicy": "LENIENT"}),
+        "/config/s" => json!({"aliasForDeks": "t", "compatibilityPolicy": "OTHER"}),
+        "/mode" => json!({"mode": "FORWARD"}),
+        "/subjects/s/versions" => json!([1, 2, 3, 4, 5]),
+        "/subjects/s/versions/1" => version(1, "{"),
+        "/subjects/s/versions/2" => with(version(2, "a"), "schemaType", json!("XML")),
+        "/subjects/s/versions/3" => with(version(3, " \"int\""), "guid", json!("g")),
+        "/subjects/s/versions/4" => version(4, &format!("\"int\"{}", " ".repeat(1 << 20))),
+        "/subjects/s/versions/5" => {
+            with(version(5, "\"int\""), "metadata", json!({"sensitive": ["a"]}))
+        }
+        _ => return None,
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_check_before_a_migration_lists_all_that_would_not_carry_over() {
+    let desk = Desk::new().await;
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let foreign = format!("--registry {} -X max.retries=0", listener.local_addr().unwrap());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().map(Result::unwrap) {
+            let lines = std::io::BufRead::lines(std::io::BufReader::new(&stream));
+            let head = Vec::from_iter(lines.map(Result::unwrap).take_while(|it| !it.is_empty()));
+            // Any other method ends the thread, and so fails the command.
+            let path = head[0].strip_prefix("GET ").unwrap().split([' ', '?']).next().unwrap();
+            let (status, body) = match foreign_answer(path) {
+                Some(answer) => (200, answer),
+                None if path.starts_with("/config") => (404, json!({"error_code": 40408})),
+                None => (404, json!({})),
+            };
+            let body = body.to_string();
+            let head = format!(
+                "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}",
+                body.len()
+            );
+            write!(stream, "{head}\r\n\r\n{body}").unwrap();
+        }
+    });
+    let (code, out, errors) = desk.run(&format!("schema check-migration {foreign} -o json"), "");
+    assert_eq!(code, 1, "{errors}");
+    let report: Value = serde_json::from_str(&out).unwrap();
+    let findings = report["findings"].as_array().unwrap().iter();
+    let found =
+        Value::from_iter(findings.map(|it| json!([it["kind"], it["subject"], it["version"]])));
+    let expected = json!([
+        ["exporters", null, null],
+        ["encryption_keys", null, null],
+        ["unsupported_mode", null, null],
+        ["unsupported_config", "s", null],
+        ["unsupported_config", "s", null],
+        ["unreadable_schema", "s", 1],
+        ["unreadable_schema", "s", 2],
+        ["other_guid", "s", 3],
+        ["too_large", "s", 4],
+        ["sensitive_metadata", "s", null],
+        ["associations", "s", null],
+    ]);
+    assert_eq!(found, expected);
+    desk.fails(
+        &format!("schema export all.json {foreign}"),
+        "",
+        1,
+        &["version 2 of s", "check-migration"],
+    );
+}

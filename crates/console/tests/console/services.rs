@@ -1,6 +1,7 @@
 //! The console beside the services: the user as whom it calls them, their topics, and their health.
 
 use crate::support::*;
+use headwater_registry_client::{Config, Definition, RegistryClient, SchemaType};
 use serde_json::{Value, json};
 
 #[tokio::test]
@@ -178,4 +179,32 @@ async fn the_cluster_is_not_healthy_while_a_service_has_a_fault() {
         warnings(&format!("schema.registry.url={down}")).await,
         json!([["service_not_ready", [down]]])
     );
+}
+
+#[tokio::test]
+async fn the_subject_of_a_topic_gives_the_context_and_the_rules() {
+    let (site, registry) = (Site::start(""), headwater_registry::testing::start().await.unwrap());
+    let schemas = RegistryClient::new(&registry.url()).unwrap();
+    let debit_first = r#"{"type":"record","name":"Pay","fields":[{"name":"debit","type":"int"},{"name":"credit","type":"int"}]}"#;
+    let credit_first = r#"{"type":"record","name":"Pay","fields":[{"name":"credit","type":"int"},{"name":"debit","type":"int"}]}"#;
+    for (subject, text) in [("ledger-value", debit_first), (":.eu:pay-value", credit_first)] {
+        let id = schemas.register(subject, &Definition::new(SchemaType::Avro, text)).await;
+        assert_eq!(id.unwrap(), 1);
+    }
+    site.fill("pay", &[("k", "\0\0\0\0\x01\x02\x04")]).await;
+    let console = site.console_as_node(&format!("schema.registry.url={}", registry.url())).await;
+    let value = json!({"format": "schema", "text": r#"{"debit":4,"credit":3}"#, "id": 1});
+    let record = json!({"topic": "pay", "value": value, "headers": []});
+    console.ok("records/produce", record.clone()).await;
+    let lines = console.ok("records/download?jsonl", records_of("pay")).await.replace('\\', "");
+    for pay in [r#"{"credit":1,"debit":2}"#, r#"{"credit":3,"debit":4}"#] {
+        assert!(lines.contains(pay), "{lines}");
+    }
+
+    let mut config = Config::default();
+    let rule = json!({"name": "hide", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT"});
+    config.others.insert("defaultRuleSet".into(), json!({"domainRules": [rule]}));
+    schemas.set_config(Some(":.eu:pay-value"), &config).await.unwrap();
+    let (status, text) = console.call("records/produce", record).await;
+    assert!(status == 400 && text.contains("the rule hide"), "{text}");
 }

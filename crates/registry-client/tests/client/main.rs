@@ -6,7 +6,9 @@
 
 mod backup;
 mod calls;
+mod contexts;
 mod dynamic;
+mod rules;
 mod scripted;
 mod streams;
 mod typed;

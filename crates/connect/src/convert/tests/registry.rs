@@ -2,7 +2,8 @@
 
 use super::*;
 use headwater_registry::testing::start;
-use headwater_registry_client::{Definition, Deleted, RegistryClient};
+use headwater_registry_client::{Config, Definition, Deleted, RegistryClient};
+use serde_json::json;
 
 const FORMATS: [&str; 3] = ["Avro", "Protobuf", "JsonSchema"];
 
@@ -221,4 +222,43 @@ async fn a_sink_learns_avros_finer_times_and_takes_the_settings_of_writers() {
     assert_eq!(at.parameter(headwater_formats::Logical::AVRO_TIME), Some("timestamp-micros"));
     let (again, _) = headwater_formats::schema_text(&schema, SchemaType::Avro).unwrap();
     assert!(again.contains(r#"{"type":"long","logicalType":"timestamp-micros"}"#), "{again}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_topics_subject_gives_the_context_and_the_rules() {
+    let registry = start().await.unwrap();
+    let client = RegistryClient::new(&registry.url()).unwrap();
+    let debit_first = r#"{"type":"record","name":"Pay","fields":[{"name":"debit","type":"int"},{"name":"credit","type":"int"}]}"#;
+    let credit_first = r#"{"type":"record","name":"Pay","fields":[{"name":"credit","type":"int"},{"name":"debit","type":"int"}]}"#;
+    for (subject, text) in [("ledger-value", debit_first), (":.eu:pay-value", credit_first)] {
+        let id = client.register(subject, &Definition::new(SchemaType::Avro, text)).await;
+        assert_eq!(id.unwrap(), 1);
+    }
+    let url = format!("schema.registry.url={}", registry.url());
+    let (mut reader, bytes) = (converter("Avro", &url), Bytes::from_static(&[0, 0, 0, 0, 1, 2, 4]));
+    let ledger = reader.decode("ledger", Some(&bytes)).await.unwrap();
+    assert_eq!(shown(&ledger), "Struct{debit=1,credit=2}");
+    assert_eq!(
+        shown(&reader.decode("pay", Some(&bytes)).await.unwrap()),
+        "Struct{credit=1,debit=2}"
+    );
+    let write = async |choice: &str| {
+        let (mut writer, mut out) = (converter("Avro", &format!("{url} {choice}")), Vec::new());
+        writer.encode("pay", &ledger, &mut out).await.map(|_| out)
+    };
+    let choices = ["use.schema.id=1", "use.latest.version=true"];
+    for choice in choices {
+        assert_eq!(write(choice).await.unwrap(), [0, 0, 0, 0, 1, 4, 2], "{choice}");
+    }
+
+    let mut config = Config::default();
+    let rule = json!({"name": "hide", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT"});
+    config.others.insert("defaultRuleSet".into(), json!({"domainRules": [rule]}));
+    client.set_config(Some(":.eu:pay-value"), &config).await.unwrap();
+    client.set_config(Some("pay-value"), &config).await.unwrap();
+    for choice in choices.into_iter().chain(["auto.register.schemas=true"]) {
+        let error = write(choice).await.unwrap_err();
+        // A skipped record would reach the dead letter queue as plain text.
+        assert!(error.is_transient() && error.to_string().contains("the rule hide"), "{error}");
+    }
 }

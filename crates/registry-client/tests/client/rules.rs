@@ -1,0 +1,104 @@
+//! No writer gives plain text where a rule requires encryption.
+
+use crate::{impatient, record};
+use headwater_registry::testing::start;
+use headwater_registry_client::{
+    Avro, Config, Definition, Part, RecordReader, RecordWriter, Reference, RegistryError,
+    SchemaType, WriterSchema,
+};
+use serde_json::{Value, json};
+
+const PLAIN: &str = r#"{"name":"ssn","type":"string"}"#;
+const TAGGED: &str = r#"{"name":"ssn","type":"string","confluent:tags":["PII"]}"#;
+
+/// A set with one rule that encrypts the tag PII, except for `changes`.
+fn rules(list: &str, changes: &Value) -> Value {
+    let mut rule = json!({
+        "name": "hide", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT", "tags": ["PII"]
+    });
+    rule.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
+    json!({ list: [rule] })
+}
+
+fn is_rejected<T>(outcome: Result<T, RegistryError>, subject: &str) -> bool {
+    match outcome {
+        Ok(_) => false,
+        Err(RegistryError::Rule(text)) if text.contains("hide") && text.contains(subject) => true,
+        Err(error) => panic!("{subject}: {error}"),
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_an_enabled_rule_that_would_encrypt_something_stops_a_writer() {
+    let registry = start().await.unwrap();
+    let client = impatient(&registry.url());
+    let user = |fields| record("User", fields);
+    let mut by_path = user(PLAIN);
+    by_path.metadata = Some(json!({ "tags": { "**.ssn": ["PII"] } }));
+    client.register("person", &record("Person", TAGGED)).await.unwrap();
+    let importing = user(r#"{"name":"p","type":"Person"}"#)
+        .with_references([Reference::new("Person", "person", 1)]);
+    let proto = r#"syntax = "proto3"; import "confluent/meta.proto";
+        message User { string ssn = 1 [(confluent.field_meta).tags = "PII"]; }"#;
+    let json_schema =
+        r#"{"type":"object","properties":{"ssn":{"type":"string","confluent:tags":["PII"]}}}"#;
+    let (domain, same) = ("domainRules", || json!({}));
+    let condition = json!({ "type": "CEL", "kind": "CONDITION", "mode": "WRITE", "expr": "true" });
+    let cases = [
+        (user(TAGGED), domain, same(), true),
+        (by_path, domain, same(), true),
+        (importing, domain, same(), true),
+        (Definition::new(SchemaType::Protobuf, proto), domain, same(), true),
+        (Definition::new(SchemaType::Json, json_schema), domain, same(), true),
+        (user(PLAIN), domain, json!({ "tags": [] }), true),
+        (user(PLAIN), "encodingRules", json!({ "type": "ENCRYPT_PAYLOAD" }), true),
+        (user(PLAIN), domain, same(), false),
+        (user(TAGGED), domain, json!({ "disabled": true }), false),
+        (user(TAGGED), domain, json!({ "mode": "READ" }), false),
+        (user(TAGGED), domain, condition, false),
+    ];
+    for (number, (mut schema, list, changes, expected)) in cases.into_iter().enumerate() {
+        let (topic, subject) = (format!("t{number}"), format!("t{number}-value"));
+        schema.rule_set = Some(rules(list, &changes));
+        let id = client.register(&subject, &schema).await.unwrap();
+        for writer in [
+            RecordWriter::latest(&client, &topic, Part::Value, None).await,
+            RecordWriter::with_id_in(&client, &subject, id, None).await,
+            RecordWriter::with_schema(&client, &topic, Part::Value, &schema, None).await,
+        ] {
+            assert_eq!(is_rejected(writer, &subject), expected, "{subject}");
+        }
+        assert_eq!(is_rejected(RecordWriter::with_id(&client, id, None).await, ""), expected);
+        // An encrypted field is read as its cipher text.
+        let bytes = [&[0][..], &id.to_be_bytes(), &[0]].concat();
+        let read =
+            RecordReader::new(&client, Part::Value).open_in(&topic, bytes.into(), None).await;
+        assert_eq!(is_rejected(read, ""), list != domain, "{subject}");
+    }
+}
+
+#[derive(serde::Serialize, serde::Deserialize)]
+struct User {
+    ssn: String,
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rule_of_the_config_also_counts_for_an_older_schema() {
+    let registry = start().await.unwrap();
+    let client = impatient(&registry.url());
+    let (schema, user) = (record("User", TAGGED), User { ssn: "1".into() });
+    let id = client.register("t-value", &schema).await.unwrap();
+    let write = async |choice| {
+        let codec = Avro::<User>::codec_with_schema(&client, &schema.schema).unwrap();
+        codec.writer_schema(choice).encode("t", &user).await
+    };
+    write(WriterSchema::Id(id)).await.unwrap();
+    let mut config = Config::default();
+    config.others.insert("overrideRuleSet".into(), rules("domainRules", &json!({})));
+    client.set_config(None, &config).await.unwrap();
+    for choice in
+        [WriterSchema::Id(id), WriterSchema::Latest, WriterSchema::Lookup, WriterSchema::Register]
+    {
+        assert!(is_rejected(write(choice).await, "t-value"), "{choice:?}");
+    }
+}

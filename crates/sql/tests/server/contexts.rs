@@ -1,0 +1,47 @@
+//! The subject of a topic gives the context of its ids, and the rules for its writers.
+
+use crate::support::*;
+use headwater_producer::Record;
+use headwater_registry_client::{Config, Definition, RegistryClient, SchemaType};
+use serde_json::json;
+
+#[tokio::test]
+async fn an_id_counts_in_the_context_of_the_topic_and_no_row_bypasses_encryption() {
+    let (cluster, registry) =
+        (Cluster::start(), headwater_registry::testing::start().await.unwrap());
+    let url = registry.url();
+    let schemas = RegistryClient::new(&url).unwrap();
+    let debit_first = r#"{"type":"record","name":"Pay","fields":[{"name":"debit","type":"int"},{"name":"credit","type":"int"}]}"#;
+    let credit_first = r#"{"type":"record","name":"Pay","fields":[{"name":"credit","type":"int"},{"name":"debit","type":"int"}]}"#;
+    for (subject, text) in [("ledger-value", debit_first), (":.eu:pay-value", credit_first)] {
+        let id = schemas.register(subject, &Definition::new(SchemaType::Avro, text)).await;
+        assert_eq!(id.unwrap(), 1);
+    }
+    let (_server, client) = cluster.server("a", &[("ksql.schema.registry.url", &*url)]).await;
+    let with = "kafka_topic='pay', value_format='avro', partitions=1";
+    client.run(&format!("CREATE STREAM inferred WITH ({with});")).await;
+    client.run(&format!("CREATE STREAM by_id WITH ({with}, value_schema_id=1);")).await;
+    cluster.write(Record::to("pay").value(&[0_u8, 0, 0, 0, 1, 2, 4][..])).await;
+    let inserts = [
+        "INSERT INTO inferred (credit, debit) VALUES (3, 4);",
+        "INSERT INTO by_id (`credit`, `debit`) VALUES (5, 6);",
+    ];
+    client.run(&inserts.concat()).await;
+    let rows = json!([[1, 2], [3, 4], [5, 6]]);
+    client.expect("SELECT credit, debit FROM inferred;", rows.clone()).await;
+    client.expect("SELECT `credit`, `debit` FROM by_id;", rows).await;
+    let (_, printed) = client.post("/query", "PRINT 'pay' FROM BEGINNING LIMIT 1;").await;
+    assert!(printed.contains(r#"{"credit":1,"debit":2}"#), "{printed}");
+
+    let mut config = Config::default();
+    let rule = json!({"name": "hide", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT"});
+    config.others.insert("defaultRuleSet".into(), json!({"domainRules": [rule]}));
+    schemas.set_config(Some(":.eu:pay-value"), &config).await.unwrap();
+    for insert in inserts {
+        client.refused("/ksql", insert, 400, "the rule hide").await;
+    }
+    client.run("CREATE STREAM others (`credit` INT, `debit` INT) WITH (kafka_topic='more', value_format='json', partitions=1);").await;
+    let copy =
+        format!("CREATE STREAM copies WITH ({with}, value_schema_id=1) AS SELECT * FROM others;");
+    client.refused("/ksql", &copy, 400, "the rule hide").await;
+}
