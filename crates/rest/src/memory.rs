@@ -7,6 +7,7 @@ use crate::encode::{Choice, Encoder};
 use crate::format::Format;
 use crate::limits::ITEMS_MAX;
 use crate::refusal::{Outcome, Refusal};
+use crate::unicode::to_utf8;
 use crate::v3;
 use axum::http::StatusCode;
 use headwater_http::internal::{Memory, Reservation, Shape, Tier, text_cost};
@@ -22,12 +23,19 @@ const ITEM_WEIGHT: usize = 512;
 const FREE_GROWTH_BYTES: usize = 1 << 20;
 
 pub(crate) fn estimate(path: &str, body: &[u8]) -> (Tier, usize) {
+    // A byte of UTF-16 can look like a quote, and hide the objects after it. The handler also keeps the converted text.
+    let converted = to_utf8(body).unwrap_or_default();
+    let utf8 = if converted.is_empty() { body } else { converted.as_bytes() };
+    (Tier::High, cost(path, utf8).saturating_add(converted.len()))
+}
+
+fn cost(path: &str, body: &[u8]) -> usize {
     let shape = Shape::of(body);
     if !(path.starts_with("/topics/") || v3::has_records(path)) {
-        return (Tier::High, shape.tree());
+        return shape.tree();
     }
     let items = (shape.objects + shape.arrays + shape.scalars).min(ITEMS_MAX);
-    (Tier::High, shape.bytes.saturating_mul(BYTE_WEIGHT).saturating_add(items * ITEM_WEIGHT))
+    shape.bytes.saturating_mul(BYTE_WEIGHT).saturating_add(items * ITEM_WEIGHT)
 }
 
 /// The most that the defaults of a schema add to one object.
@@ -97,4 +105,17 @@ impl Call {
 
 fn rejected((status, message): (StatusCode, String)) -> Refusal {
     Refusal::new(status.as_u16().into(), message)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_body_in_utf16_costs_no_less_than_in_utf8() {
+        // The first byte of the bullet is a quote.
+        let text = format!(r#"["•"{}]"#, ",{}".repeat(100));
+        let wide: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        assert!(estimate("/consumers/g", &wide).1 > estimate("/consumers/g", text.as_bytes()).1);
+    }
 }
