@@ -32,3 +32,10 @@ pub mod tls;
 
 pub use principal::Principal;
 pub use secret::Secret;
+
+/// For the services of Headwater. Any release may change it.
+#[cfg(feature = "server")]
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::sasl::jwt::{ExpectedToken, verify_token};
+}

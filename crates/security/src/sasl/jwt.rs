@@ -20,6 +20,42 @@ const KEYS_TRIED_MAX: usize = 8;
 /// The shortest RSA modulus: 2048 bits.
 const MODULUS_BYTES_MIN: usize = 256;
 
+/// The issuer, the audience and the time against which [`verify_token`] checks a token.
+#[derive(Clone, Copy, Debug)]
+#[expect(clippy::exhaustive_structs, reason = "only our own crates use it")]
+pub struct ExpectedToken<'a> {
+    /// The claim `iss`.
+    pub issuer: &'a str,
+    /// A member of the claim `aud`.
+    pub audience: &'a str,
+    /// The time, in ms since 1970.
+    pub now_ms: i64,
+    /// The issuer's clock may differ by so much.
+    pub clock_skew_ms: u64,
+}
+
+/// Checks a token against a key set, and gives its claims.
+///
+/// # Errors
+/// The key set is malformed, or the token is invalid. The text holds no secret.
+pub fn verify_token(
+    token: &str,
+    jwks: &[u8],
+    expected: &ExpectedToken<'_>,
+) -> Result<Value, Refusal> {
+    let keys = Keys::default();
+    keys.set(jwks).map_err(|error| Refusal::new(&format!("the key set is unusable: {error}")))?;
+    let claims = keys.verify(token)?;
+    let wanted = ExpectedClaims {
+        issuer: expected.issuer.to_owned(),
+        audiences: vec![expected.audience.to_owned()],
+        subject_claim: "sub".to_owned(),
+        clock_skew_ms: expected.clock_skew_ms,
+    };
+    wanted.check(&claims, expected.now_ms)?;
+    Ok(claims)
+}
+
 /// The present keys of an identity provider.
 #[derive(Debug, Default)]
 pub(super) struct Keys {

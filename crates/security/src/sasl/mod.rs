@@ -6,7 +6,7 @@
 mod classes;
 mod client;
 #[cfg(feature = "server")]
-mod jwt;
+pub(crate) mod jwt;
 mod scram;
 #[cfg(feature = "server")]
 mod scram_server;
