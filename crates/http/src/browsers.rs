@@ -61,6 +61,12 @@ impl Browsers {
         })
     }
 
+    /// Accepts the address of a reverse proxy as the server's own, whichever `Host` the proxy sends.
+    pub fn add_public_origin(&mut self, origin: &str, host: &str) {
+        self.origins.push(origin.to_owned());
+        self.hosts.push(host.to_owned());
+    }
+
     /// Whether the request names this server. With TLS the browser has checked the name itself.
     pub fn accepts_host(&self, listener: &Endpoint, headers: &HeaderMap) -> bool {
         let Some(host) = headers.get(header::HOST) else { return true };

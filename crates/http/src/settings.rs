@@ -137,6 +137,14 @@ impl HttpSettings {
             || self.browsers.allowed_origin(headers).is_some()
     }
 
+    /// Also accepts requests for `host`, and changes from the pages of `origin`, which must be in lower case.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_public_origin(mut self, origin: &str, host: &str) -> HttpSettings {
+        self.browsers.add_public_origin(origin, host);
+        self
+    }
+
     /// The listeners as the settings name them. A port may be 0.
     pub fn listeners(&self) -> &[Endpoint] {
         &self.listeners
