@@ -1,8 +1,8 @@
 //! The callers of a console without the login form. All reach the brokers with the console's own identity, so the
 //! console checks their ACLs itself. Each has a session, because each sees other topics and groups.
 
-use crate::config::{ConfigError, ConsoleConfig};
-use crate::logins::LOGINS_MAX;
+use crate::config::{ClusterConfig, ConfigError};
+use crate::login::{LOGINS_MAX, Provider};
 use crate::session::{Clients, SERVICE, Session};
 use headwater_client::AdminClient;
 use headwater_http::Principal;
@@ -14,7 +14,9 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 pub(crate) struct Callers {
-    config: Arc<ConsoleConfig>,
+    config: Arc<ClusterConfig>,
+    /// Present with single sign-on.
+    provider: Option<Provider>,
     clients: Clients,
     pub authorizer: Authorizer,
     /// By principal, with the time of the last request.
@@ -22,12 +24,21 @@ pub(crate) struct Callers {
 }
 
 impl Callers {
-    pub fn new(config: &Arc<ConsoleConfig>) -> Result<Callers, ConfigError> {
+    pub fn new(
+        config: &Arc<ClusterConfig>,
+        provider: Option<Provider>,
+    ) -> Result<Callers, ConfigError> {
         let clients = config.clients(None)?;
         // A page's slow request must not delay the ACLs.
         let admin = AdminClient::on(clients.admin.client().with_own_connections());
-        let authorizer = Authorizer::new(SERVICE, admin, &config.http);
-        Ok(Callers { config: Arc::clone(config), clients, authorizer, sessions: Mutex::default() })
+        let authorizer = Authorizer::new(SERVICE, admin, &config.authorization);
+        Ok(Callers {
+            config: Arc::clone(config),
+            provider,
+            clients,
+            authorizer,
+            sessions: Mutex::default(),
+        })
     }
 
     /// If all places are taken, the session with the oldest request ends.
@@ -41,12 +52,18 @@ impl Callers {
             let oldest = sessions.iter().min_by_key(|it| it.1.0).map(|it| it.0.clone());
             oldest.and_then(|name| sessions.remove(&name)).iter().for_each(|it| it.1.end());
         }
-        if *principal != Principal::anonymous() {
+        // Single sign-on logs its own logins.
+        if *principal != Principal::anonymous() && self.provider.is_none() {
             let log = Permissions::unrestricted(SERVICE, principal.clone()).at(address);
-            log.audit("log in", SERVICE, "succeeded");
+            log.audit("log in", &self.config.audited(SERVICE), "succeeded");
         }
         let (clients, authorizer) = (self.clients.clone(), Some(self.authorizer.clone()));
-        let session = Arc::new(Session::new(&self.config, principal.clone(), clients, authorizer));
+        let mut session = Session::new(&self.config, principal.clone(), clients, authorizer);
+        if let Some(provider) = &self.provider {
+            session.is_single_sign_on = true;
+            session.may_be_privileged = provider.may_be_privileged(principal);
+        }
+        let session = Arc::new(session);
         sessions.insert(principal.as_str().to_owned(), (Instant::now(), Arc::clone(&session)));
         session
     }

@@ -22,6 +22,7 @@
 //! Preact, and start at `web/src/main.tsx`. `docs/contributing/building.md` says how to build them.
 //!
 //! - One table of calls gives the routes and the pages' types.
+//! - Each cluster has its own settings, sessions and routes. See `server`.
 //! - No call runs without a session, and no change runs with `--read-only`.
 //! - The user's ACLs decide each call. With the login form, a session reaches the brokers with its user's credentials.
 //!   Without it, the console checks the permissions in `routes`, and handlers filter their lists.
@@ -35,7 +36,7 @@ mod calls;
 mod config;
 mod failure;
 mod history;
-mod logins;
+mod login;
 mod memory;
 mod pages;
 mod request;

@@ -2,6 +2,7 @@
 
 use crate::calls::{Items, parse};
 use crate::failure::{Failure, Outcome};
+use crate::login::{LoginId, Logins};
 use crate::routes;
 use crate::server::Shared;
 use crate::session::{SERVICE, Session};
@@ -29,6 +30,9 @@ pub(crate) struct Caller {
     /// Writes the audit log, and decides nothing.
     log: Permissions,
     headers: HeaderMap,
+    shared: Arc<Shared>,
+    /// With single sign-on, all logins of a person share the session.
+    sso_login: Option<LoginId>,
 }
 
 impl FromRequestParts<Arc<Shared>> for Caller {
@@ -37,14 +41,34 @@ impl FromRequestParts<Arc<Shared>> for Caller {
     async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Outcome<Caller> {
         let peer = Extension::<PeerAddress>::from_request_parts(parts, &()).await;
         let Extension(PeerAddress(address)) = peer.map_err(Failure::unavailable)?;
-        let session = match (&shared.callers, parts.extensions.get::<Principal>()) {
-            (Some(callers), Some(principal)) => Some(callers.session(principal, address)),
-            _ => shared.logins.session(&parts.headers),
+        shared.check_enabled()?;
+        let (session, sso_login) = match (&shared.callers, &shared.sso) {
+            (None, _) => (Logins::session(shared, &parts.headers, address).await?, None),
+            (Some(callers), Some(sso)) => {
+                let (id, person) = sso.caller(&parts.headers).unzip();
+                (person.map(|person| callers.session(&person, address)), id)
+            }
+            (Some(callers), None) => {
+                let principal = parts.extensions.get::<Principal>();
+                (principal.map(|principal| callers.session(principal, address)), None)
+            }
         };
         let session =
             session.ok_or_else(|| Failure::new(StatusCode::UNAUTHORIZED, "Log in first"))?;
         let log = Permissions::unrestricted(SERVICE, session.principal.clone()).at(address);
-        Ok(Caller { session, log, headers: parts.headers.clone() })
+        let (headers, shared) = (parts.headers.clone(), Arc::clone(shared));
+        Ok(Caller { session, log, headers, shared, sso_login })
+    }
+}
+
+impl Caller {
+    async fn is_still_logged_in(&self) -> bool {
+        self.shared.sso.as_ref().zip(self.sso_login).is_none_or(|(sso, id)| sso.allows(id))
+            && self.shared.http.still_admits(&self.headers).await
+    }
+
+    fn audited(&self, object: &str) -> String {
+        self.session.config.audited(&cut(object))
     }
 }
 
@@ -159,7 +183,7 @@ impl Request {
     async fn revocation(&self) -> Failure {
         loop {
             tokio::time::sleep(CHECK_EVERY).await;
-            if !self.session().config.http.still_admits(&self.caller.headers).await {
+            if !self.caller.is_still_logged_in().await {
                 return Failure::login_ended();
             }
             if let Err(failure) = self.admit().await {
@@ -184,7 +208,11 @@ impl Request {
     fn log_denial(&self, object: &str, failure: &Failure) {
         if failure.status == StatusCode::FORBIDDEN && !self.has_logged_denial.swap(true, Relaxed) {
             let reason = failure.message.split(". ").next().unwrap_or_default();
-            self.caller.log.audit_denial(self.route.action, &cut(object), &cut(reason));
+            self.caller.log.audit_denial(
+                self.route.action,
+                &self.caller.audited(object),
+                &cut(reason),
+            );
         }
     }
 }
@@ -200,7 +228,8 @@ struct Line<'a> {
 impl Drop for Line<'_> {
     fn drop(&mut self) {
         if let Some(outcome) = &self.outcome {
-            self.request.caller.log.audit(self.request.route.action, &cut(self.object), outcome);
+            let Request { caller, route, .. } = self.request;
+            caller.log.audit(route.action, &caller.audited(self.object), outcome);
         }
     }
 }

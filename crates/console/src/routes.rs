@@ -42,6 +42,8 @@ macro_rules! table {
 table! {
     "POST" "session.login", "log in", Login, NONE;
     "POST" "session.logout", "log out", Login, NONE;
+    "POST" "session.sso", "begin single sign-on", Login, NONE;
+    "POST" "session.callback", "finish single sign-on", Login, NONE;
     "POST" "about", "show the console's settings", Login, NONE;
     "POST" "cluster.id", "show the cluster's id", Login, NONE;
     "POST" "cluster.health", "check the cluster's health", Cluster(Describe), NONE;

@@ -1,7 +1,7 @@
 //! One user's way to the cluster and its services, and the checks of that user's ACLs.
 
 use crate::api::cluster;
-use crate::config::ConsoleConfig;
+use crate::config::ClusterConfig;
 use crate::failure::{Failure, Outcome};
 use crate::history::History;
 use crate::services::{Kind, Link, UserLink, segment};
@@ -23,6 +23,10 @@ pub(crate) const SERVICE: &str = "console";
 /// The permissions for schemas that a session remembers.
 const READABLE_SCHEMAS_MAX: usize = 256;
 
+/// Each super user, administrator and service has one of these permissions on the cluster.
+const PRIVILEGES: [Operation; 3] =
+    [Operation::Alter, Operation::ClusterAction, Operation::DescribeConfigs];
+
 /// The clients of one identity: a user's, or the console's own.
 #[derive(Clone)]
 pub(crate) struct Clients {
@@ -34,13 +38,16 @@ pub(crate) struct Clients {
 
 pub(crate) struct Session {
     pub principal: Principal,
-    pub config: Arc<ConsoleConfig>,
+    pub config: Arc<ClusterConfig>,
     /// Its `client()` has the config and the security for this user's consumers and producers.
     pub admin: AdminClient,
     /// The client that reads and writes records with schemas. See [`Session::may_read_schema`].
     pub registry: Option<RegistryClient>,
     pub history: History,
     pub cluster: cluster::Work,
+    /// False for a name from single sign-on that could be that of an administrator or a service.
+    pub may_be_privileged: bool,
+    pub is_single_sign_on: bool,
     /// `None` if `admin` has the user's own login, so that the brokers decide.
     authorizer: Option<Authorizer>,
     links: [Option<UserLink>; 3],
@@ -51,7 +58,7 @@ pub(crate) struct Session {
 
 impl Session {
     pub fn new(
-        config: &Arc<ConsoleConfig>,
+        config: &Arc<ClusterConfig>,
         principal: Principal,
         Clients { admin, registry, links }: Clients,
         authorizer: Option<Authorizer>,
@@ -64,6 +71,8 @@ impl Session {
             registry,
             history: History::default(),
             cluster: cluster::Work::default(),
+            may_be_privileged: true,
+            is_single_sign_on: false,
             authorizer,
             readable_schemas: Mutex::default(),
             has_ended: watch::Sender::new(false),
@@ -72,6 +81,12 @@ impl Session {
 
     /// Refuses a change in a console that is read-only.
     pub fn may_change(&self) -> Outcome<()> {
+        if let Some(name) = self.config.name.as_ref().filter(|_| self.config.is_read_only) {
+            let remedy = "To make changes, start the console without read.only for this cluster.";
+            return Err(
+                Failure::forbidden(format!("The cluster {name} is read-only")).remedy(remedy)
+            );
+        }
         if self.config.is_read_only {
             let remedy = "Start it without --read-only to make changes.";
             return Err(Failure::forbidden("This console is read-only").remedy(remedy));
@@ -81,10 +96,20 @@ impl Session {
 
     /// The permissions that the console must check for this user. They allow everything if the brokers decide.
     pub async fn permissions(&self) -> Outcome<Permissions> {
-        match &self.authorizer {
-            Some(authorizer) => Ok(authorizer.permissions(&self.principal).await?),
-            None => Ok(Permissions::unrestricted(SERVICE, self.principal.clone())),
+        let Some(authorizer) = &self.authorizer else {
+            return Ok(Permissions::unrestricted(SERVICE, self.principal.clone()));
+        };
+        let permissions = authorizer.permissions(&self.principal).await?;
+        if !self.may_be_privileged
+            && permissions.is_enforced()
+            && PRIVILEGES.iter().any(|it| permissions.allows(*it, Resource::Cluster))
+        {
+            let message = format!("{} is an administrator or a service in Kafka", self.principal);
+            return Err(Failure::forbidden(message).remedy(
+                "If that user is you, ask for your name in the setting oidc.privileged.users.",
+            ));
         }
+        Ok(permissions)
     }
 
     /// Fails if the console must check this permission, and the user lacks it.
@@ -151,8 +176,10 @@ impl Session {
 
     fn link(&self, kind: Kind) -> Outcome<&UserLink> {
         self.links.get(kind as usize).and_then(Option::as_ref).ok_or_else(|| {
+            let cluster = self.config.name.as_ref().map(|name| format!("clusters.{name}."));
             Failure::missing(format!("{} is not set up", kind.title())).remedy(format!(
-                "Start the console with --set {}url=http://HOST:PORT.",
+                "Start the console with --set {}{}url=http://HOST:PORT.",
+                cluster.unwrap_or_default(),
                 kind.prefix()
             ))
         })

@@ -3,6 +3,8 @@ import { defineConfig } from "vite";
 
 export default defineConfig({
   base: "/assets/",
+  // Scripts find each other by relative addresses. So for a sub-path the server rewrites only the HTML page.
+  experimental: { renderBuiltUrl: (_, { hostType }) => (hostType === "html" ? undefined : { relative: true }) },
   build: {
     outDir: "../pages",
     emptyOutDir: true,

@@ -27,7 +27,8 @@ async fn about(session: Arc<Session>, _: Nothing) -> Outcome<About> {
     let config = &session.config;
     let url = |link: &Option<Link>| link.as_ref().map(|link| link.url().to_owned());
     Ok(About {
-        user: config.has_login.then(|| session.principal.name().to_owned()),
+        user: (config.has_login || session.is_single_sign_on)
+            .then(|| session.principal.name().to_owned()),
         is_read_only: config.is_read_only,
         bootstrap: config.client.get("bootstrap.servers").cloned().unwrap_or_default(),
         registry: url(&config.registry),

@@ -16,12 +16,14 @@ mod settings;
 mod sql;
 mod topics;
 
+pub(crate) use records::Readings;
+
 use crate::calls::Calls;
 use crate::typescript::Types;
 
 pub(crate) fn calls(types: Option<Types>) -> Calls {
     let mut calls = Calls { router: axum::Router::new(), types };
-    crate::logins::add(&mut calls);
+    crate::login::add(&mut calls);
     about::add(&mut calls);
     history::add(&mut calls);
     flow::add(&mut calls);

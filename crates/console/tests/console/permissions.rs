@@ -128,7 +128,10 @@ fn cases() -> Vec<Case> {
 fn each_call_has_a_permission_and_a_case() {
     let routes: BTreeSet<_> = ROUTES.iter().map(|it| it.path.trim_start_matches("/api/")).collect();
     let tested = cases().into_iter().map(|case| case.0.split('?').next().unwrap());
-    assert_eq!(routes, tested.chain(["session.login"]).collect::<BTreeSet<_>>());
+    assert_eq!(
+        routes,
+        tested.chain(["session.login", "session.sso", "session.callback"]).collect::<BTreeSet<_>>()
+    );
     let types = headwater_console::typescript();
     let declared = types.lines().filter_map(|line| line.strip_prefix("  \"")?.split('"').next());
     assert_eq!(

@@ -212,12 +212,15 @@ pub async fn console(lines: &str) -> Page {
     let console = Console::bind(config).await.unwrap();
     let address = console.url().trim_start_matches("http://").to_owned();
     tokio::spawn(console.serve(std::future::pending()));
-    Page { address, login: String::new() }
+    Page { address, prefix: String::new(), login: String::new() }
 }
 
 /// A client of one console.
+#[derive(Clone)]
 pub struct Page {
     address: String,
+    /// The part of each path before `/api`.
+    prefix: String,
     /// A header, with its line break.
     login: String,
 }
@@ -226,7 +229,22 @@ impl Page {
     /// The same console with HTTP's Basic login.
     pub fn of(&self, user: &str) -> Page {
         let login = format!("authorization: {}\r\n", basic(user, &format!("{user}-secret")));
-        Page { address: self.address.clone(), login }
+        Page { login, ..self.clone() }
+    }
+
+    /// The same login below a sub-path or at another cluster.
+    pub fn below(&self, prefix: &str) -> Page {
+        Page { prefix: prefix.to_owned(), ..self.clone() }
+    }
+
+    /// The same login at another console.
+    pub fn at(&self, other: &Page) -> Page {
+        Page { login: self.login.clone(), ..other.clone() }
+    }
+
+    /// The status of a call that only needs a login.
+    pub async fn login_status(&self) -> u16 {
+        self.call("about", json!({})).await.0
     }
 
     /// The same console after the login form.
@@ -235,7 +253,7 @@ impl Page {
         let (head, _) = self.open("session.login", &input).await;
         assert_eq!(status(&head), 200, "{head}");
         let cookie = head.split_once("set-cookie: ").unwrap().1.split(';').next().unwrap();
-        Page { address: self.address.clone(), login: format!("cookie: {cookie}\r\n") }
+        Page { login: format!("cookie: {cookie}\r\n"), ..self.clone() }
     }
 
     /// The status, and the body up to its first item if it has no end.
@@ -253,6 +271,7 @@ impl Page {
 
     /// The head of the answer, and its body. HTTP/1.0 has no chunks.
     pub async fn open(&self, name: &str, input: &Value) -> (String, BufReader<TcpStream>) {
+        let prefix = &self.prefix;
         let (start, body) = match name.split_once('?') {
             Some((name, kind)) => {
                 let input = input.to_string();
@@ -260,9 +279,9 @@ impl Page {
                     &input,
                     percent_encoding::NON_ALPHANUMERIC,
                 );
-                (format!("GET /api/{name}?kind={kind}&query={query}"), String::new())
+                (format!("GET {prefix}/api/{name}?kind={kind}&query={query}"), String::new())
             }
-            None => (format!("POST /api/{name}"), input.to_string()),
+            None => (format!("POST {prefix}/api/{name}"), input.to_string()),
         };
         let request = format!(
             "{start} HTTP/1.0\r\nhost: localhost\r\n{}content-length: {}\r\n\r\n{body}",

@@ -1,8 +1,29 @@
 // The address holds the whole state of a view: its path, and its parameters.
 import { useLayoutEffect, useState } from "preact/hooks";
 
-/** The start of each path: empty, or the console's sub-path and the cluster. The server writes it into the page. */
-const PREFIX = document.documentElement.dataset.prefix ?? "";
+// The server writes these into the page.
+const { base = "", clusters = "", cluster = "" } = document.documentElement.dataset;
+
+/** The console's sub-path, or nothing. */
+export const BASE = base;
+/** The names of all clusters. A console whose settings name no cluster has none. */
+export const CLUSTERS = clusters.split(" ").filter(Boolean);
+/** The page's cluster. It is empty if the address names an unknown one. */
+export const CLUSTER = cluster;
+
+/** The start of a cluster's paths. */
+export const prefixOf = (name: string): string => (name ? `${BASE}/clusters/${name}` : BASE);
+const PREFIX = prefixOf(CLUSTER);
+
+const isBelow = (path: string, prefix: string): boolean => `${path}/`.startsWith(`${prefix}/`);
+
+/** Adds the sub-path and the cluster to an address that lacks them, so that a shared address has both. */
+export function completeAddress(): void {
+  const { pathname, search, hash } = location;
+  if (isBelow(pathname, PREFIX)) return;
+  const start = [BASE, PREFIX.slice(BASE.length)].find((it) => it && isBelow(pathname, it)) ?? "";
+  history.replaceState(null, "", PREFIX + pathname.slice(start.length) + search + hash);
+}
 
 /** A path from names: `link("topics", name, "records")`. */
 export const link = (...names: (string | number)[]): string => `${PREFIX}/${names.map(encodeURIComponent).join("/")}`;
@@ -55,7 +76,8 @@ export function followLink(event: MouseEvent): void {
   const anchor = (event.target as Element).closest("a");
   const address = anchor?.getAttribute("href");
   const isPlain = !(event.ctrlKey || event.metaKey || event.shiftKey || event.altKey || event.defaultPrevented);
-  if (!isPlain || !address?.match(/^\/(?!api\/|assets\/|\/)/) || anchor?.hasAttribute("download")) return;
+  const isOwn = address?.startsWith(PREFIX) && /^\/(?!api\/|assets\/|clusters\/|\/)/.test(address.slice(PREFIX.length));
+  if (!isPlain || !address || !isOwn || anchor?.hasAttribute("download")) return;
   event.preventDefault();
   go(address);
 }

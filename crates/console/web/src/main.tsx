@@ -2,21 +2,30 @@
 import { type JSX, render } from "preact";
 import { useEffect, useErrorBoundary, useRef, useState } from "preact/hooks";
 import { AboutContext } from "./about";
-import { followLink, link, usePath } from "./address";
-import { Failed, call, reload, useRead } from "./api";
+import { CLUSTER, CLUSTERS, completeAddress, followLink, link, usePath } from "./address";
+import { Failed, reload, useRead } from "./api";
 import logo from "./logo.svg";
-import { Login } from "./pages/login";
+import { Entrance, Login, LoginCallback, isCallback, logOut } from "./pages/login";
 import { SECTIONS } from "./sections";
 import "./style.css";
 import type { About } from "./types";
+import { ClusterChoice } from "./ui/clusters";
 import { Badge, Page } from "./ui/layout";
 import { Empty, Loaded, Problem } from "./ui/states";
 
 const ANNOUNCEMENT_MS = 6000;
 
 function App(): JSX.Element {
+  if (isCallback(usePath())) return <LoginCallback />;
+  if (CLUSTERS.length === 0 || CLUSTER) return <Cluster />;
+  return <Entrance><Problem error={new Failed("This console has no cluster with that name.", "Choose another one.")} /></Entrance>;
+}
+
+function Cluster(): JSX.Element {
   const about = useRead("about", {});
   if (about.error?.status === 401) return <Login />;
+  // The other clusters must stay within reach.
+  if (about.error && !about.data && CLUSTERS.length > 1) return <Entrance><Problem error={about.error} retry={reload} /></Entrance>;
   return <Loaded of={about}>{(about) => <Frame about={about} />}</Loaded>;
 }
 
@@ -46,6 +55,7 @@ function Frame({ about }: { about: About }): JSX.Element {
           <a href={link()}><img src={logo} alt="" />Headwater</a>
           <button type="button" aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>Menu</button>
         </div>
+        <ClusterChoice section={name} />
         <nav aria-label="Main">
           {SECTIONS.map((sections, index) => (
             <div key={index}>
@@ -58,7 +68,7 @@ function Frame({ about }: { about: About }): JSX.Element {
           <div class="muted">{about.bootstrap.replaceAll(",", " ")}{about.user && <div>as <strong>{about.user}</strong></div>}</div>
           <div class="row">
             <Theme />
-            {about.user && <button type="button" onClick={() => call("session.logout", {}).then(reload, reload)}>Log out</button>}
+            {about.user && <button type="button" onClick={logOut}>Log out</button>}
           </div>
         </div>
       </aside>
@@ -113,5 +123,6 @@ function Announcements(): JSX.Element {
   return <div class="announcement" role="status">{text}</div>;
 }
 
+completeAddress();
 addEventListener("click", followLink);
 render(<App />, document.getElementById("app") ?? document.body);

@@ -168,6 +168,8 @@ export type Health = { is_ok: boolean, findings: Array<Finding>, };
 
 export type LogFolder = { path: string, replicas: number | null, replica_bytes: number | null, total_bytes: number | null, usable_bytes: number | null, error: string | null, };
 
+export type LoginCallback = { state: string, code: string | null, iss: string | null, error: string | null, };
+
 export type Long = string;
 
 export type Move = { topic: string, partition: number, from: Array<number>, to: Array<number>, bytes_left: number | null, };
@@ -587,7 +589,9 @@ gap: Failure | null, };
 
 export type Changes = {
   "session.login": { input: Credentials; output: null };
-  "session.logout": { input: Nothing; output: null };
+  "session.logout": { input: Nothing; output: string | null };
+  "session.sso": { input: Nothing; output: string };
+  "session.callback": { input: LoginCallback; output: null };
   "topics.create": { input: TopicToCreate; output: null };
   "topics.grow": { input: TopicGrowth; output: null };
   "topics.delete": { input: Named; output: null };

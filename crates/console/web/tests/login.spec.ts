@@ -56,7 +56,7 @@ test("a login that the next request does not find gives the reason", async ({ pa
   await page.getByLabel("User").fill("admin");
   await page.getByLabel("Password").fill(password("admin"));
   await page.keyboard.press("Enter");
-  await expect(page.getByRole("alert")).toContainText("sticky sessions");
+  await expect(page.getByRole("alert")).toContainText("session.keys");
 });
 
 test("no call works without a login", async ({ secured, request }) => {

@@ -1,7 +1,7 @@
 // Starts real programs on free ports, each with a folder of its own.
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { createWriteStream, mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { createInterface } from "node:readline";
@@ -28,10 +28,12 @@ export interface Platform {
   stop: () => Promise<void>;
 }
 
-/** Runs `headwater-platform` until its console serves. `known` has the addresses of parts that run elsewhere. */
-export async function start(words: (folder: string) => string[], known: Record<string, string> = {}): Promise<Platform> {
+/** Runs `headwater-platform` until its console serves. `known` has the addresses of parts that run elsewhere. `log` names a file in its folder for the whole log. */
+export async function start(words: (folder: string) => string[], known: Record<string, string> = {}, log?: string): Promise<Platform> {
   const folder = mkdtempSync(join(tmpdir(), "console-"));
-  const child = spawn(PLATFORM, [...words(folder), "--log-level", "error"], { cwd: folder, stdio: ["ignore", "pipe", "inherit"] });
+  const child = spawn(PLATFORM, [...words(folder), "--log-level", log ? "info" : "error"], { cwd: folder, stdio: ["ignore", "pipe", "pipe"] });
+  if (log) child.stderr.pipe(createWriteStream(join(folder, log)));
+  else child.stderr.on("data", (bytes) => process.stderr.write(bytes));
   const ended = once(child, "exit");
   const parts = { ...known };
   for await (const line of createInterface({ input: child.stdout })) {

@@ -26,15 +26,20 @@ const NAME: &str = "console";
 const READ_ONLY: &str = "read-only";
 
 /// The beginnings of the console's settings, besides those of its HTTP server.
-const OWN: [&str; 9] = [
+const OWN: [&str; 14] = [
     "bootstrap.servers",
     "client.",
+    "clusters.",
     "config.providers",
     "connect.",
+    "default.cluster",
     "host.name",
+    "oidc.",
+    "public.url",
     "read.",
     "schema.registry.",
     "service.topics",
+    "session.",
     "sql.",
 ];
 

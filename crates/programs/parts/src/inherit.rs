@@ -11,6 +11,8 @@ use headwater_client::Security;
 use std::sync::Arc;
 
 const KAFKA_LOGIN: &str = "authentication.kafka.";
+/// The beginning of the settings of a console's further clusters.
+const OTHER_CLUSTERS: &str = "clusters.";
 const BOOTSTRAP: &str = "bootstrap.servers";
 
 impl Properties {
@@ -24,7 +26,9 @@ impl Properties {
         let is_open = node.listeners.iter().any(|listener| listener.protocol() == "PLAINTEXT");
         let may_inherit =
             !self.has_own_connection() && (node.services_host().is_some() || !is_open);
-        let of_form = node.login_listener().filter(|it| it.takes_passwords());
+        // With single sign-on people have no passwords, so the console connects as the node.
+        let of_form =
+            node.login_listener().filter(|it| it.takes_passwords() && !self.has_single_sign_on());
         let own = node.listeners.first().filter(|_| may_inherit);
         let listener = match (own, of_form.filter(|_| self.names.is_for_browsers)) {
             (None, _) => self.matching_listener(node)?,
@@ -62,8 +66,11 @@ impl Properties {
                 && name != CLIENT_AUTH
                 && (is_prefixed || !name.starts_with("ssl."))
         });
-        let names_brokers =
-            |name: &String| name.ends_with(BOOTSTRAP) && !name.starts_with(KAFKA_LOGIN);
+        let names_brokers = |name: &String| {
+            name.ends_with(BOOTSTRAP)
+                && !name.starts_with(KAFKA_LOGIN)
+                && !name.starts_with(OTHER_CLUSTERS)
+        };
         !own.is_empty() || self.given.keys().any(names_brokers)
     }
 

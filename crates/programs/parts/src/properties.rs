@@ -149,6 +149,16 @@ impl Properties {
             && !self.has_any(self.names.client, &OWN_LOGIN)
     }
 
+    /// Whether this is a console at which people log in through an identity provider.
+    pub fn has_single_sign_on(&self) -> bool {
+        self.names.is_for_browsers && self.get("oidc.issuer.url").is_some()
+    }
+
+    /// Whether this is a console that needs no login of the HTTP server.
+    pub fn has_own_login(&self) -> bool {
+        self.has_login_form() || self.has_single_sign_on()
+    }
+
     /// The port that counts without `listeners`.
     pub fn port(&self) -> String {
         let (name, usual) = self.names.port;

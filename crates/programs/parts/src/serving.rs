@@ -58,8 +58,8 @@ impl Properties {
 
     fn take_shared(&mut self, shared: &Settings, is_open: bool) {
         let Names { https, host_name, is_for_browsers, .. } = *self.names;
-        // The form is the console's login, and a console without a login is never open.
-        let skips_login = self.has_login_form() || (is_for_browsers && is_open);
+        // The console may have its own login, and a console without a login is never open.
+        let skips_login = self.has_own_login() || (is_for_browsers && is_open);
         self.inherit_store(https, shared, KEY);
         self.inherit_store(https, shared, TRUST);
         for (name, value) in shared {
@@ -101,7 +101,7 @@ impl Properties {
     }
 
     fn inherit_logins(&mut self, node: &Node, has_node_trust: bool) {
-        if !self.uses_node() || self.has_login_form() {
+        if !self.uses_node() || self.has_own_login() {
             return;
         }
         let Names { https, is_for_browsers, .. } = *self.names;
@@ -131,7 +131,7 @@ impl Properties {
         is_open: bool,
         has_own_listeners: bool,
     ) -> Result<(), String> {
-        if self.needs_login() || self.has_login_form() {
+        if self.needs_login() || self.has_own_login() {
             return Ok(());
         }
         let exposed = node.services_host().filter(|host| !is_loopback(host) && !has_own_listeners);

@@ -21,6 +21,8 @@ mod sample;
 mod scan;
 mod worker;
 
+pub(crate) use worker::Readings;
+
 use crate::calls::Calls;
 
 pub(super) fn add(calls: &mut Calls) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, mpsc};
 
-/// The readings of one kind that a process runs at once.
+/// The readings of one kind that run at once for one cluster.
 const READINGS_MAX: usize = 16;
 /// A further reading waits so long for a place.
 const WAIT_MAX: Duration = Duration::from_secs(3);
@@ -20,6 +20,20 @@ pub(super) enum Length {
     Short,
     /// A filter, a download or a live view.
     Long,
+}
+
+/// The places of one cluster's readings, so that a cluster that hangs holds up no other. Clones share them.
+#[derive(Clone)]
+pub(crate) struct Readings {
+    short: Arc<Semaphore>,
+    long: Arc<Semaphore>,
+}
+
+impl Default for Readings {
+    fn default() -> Readings {
+        let places = || Arc::new(Semaphore::new(READINGS_MAX));
+        Readings { short: places(), long: places() }
+    }
 }
 
 /// Takes the items of a reading. It waits while the page does not read on.
@@ -55,13 +69,12 @@ pub(super) async fn start<T: Send + 'static>(
     length: Length,
     work: impl AsyncFnOnce(&Arc<Session>, Out<T>) -> Outcome<()> + Send + 'static,
 ) -> Outcome<Items<T>> {
-    static SHORT: Semaphore = Semaphore::const_new(READINGS_MAX);
-    static LONG: Semaphore = Semaphore::const_new(READINGS_MAX);
+    let Readings { short, long } = session.config.readings.clone();
     let (places, kind) = match length {
-        Length::Short => (&SHORT, "reads"),
-        Length::Long => (&LONG, "filters, downloads and live views"),
+        Length::Short => (short, "reads"),
+        Length::Long => (long, "filters, downloads and live views"),
     };
-    let Ok(Ok(place)) = tokio::time::timeout(WAIT_MAX, places.acquire()).await else {
+    let Ok(Ok(place)) = tokio::time::timeout(WAIT_MAX, places.acquire_owned()).await else {
         return Err(Failure::unavailable(format!(
             "The console already runs {READINGS_MAX} {kind}"
         ))

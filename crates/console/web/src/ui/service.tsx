@@ -1,5 +1,6 @@
 // The pieces that the pages of the registry, of Connect and of SQL share.
 import type { JSX } from "preact";
+import { CLUSTER } from "../address";
 import { Badge, Code, Page, type Tone } from "./layout";
 import { Empty } from "./states";
 
@@ -10,7 +11,7 @@ export function NotSetUp({ title, service, setting }: { title: string; service: 
       <Empty title={`${service} is not set up`}>
         <div class="stack">
           <p>Start the console with this option. <code>headwater-platform</code> alone runs all parts and connects them.</p>
-          <Code text={`--set ${setting}`} />
+          <Code text={`--set ${CLUSTER && `clusters.${CLUSTER}.`}${setting}`} />
         </div>
       </Empty>
     </Page>

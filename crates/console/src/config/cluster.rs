@@ -1,22 +1,23 @@
-//! The console's settings.
+//! The settings of one cluster.
 
+use super::{
+    ConfigError, DEFAULT_NAME, check_unknown, is_of_server, plain, reject_empty, reject_protection,
+};
+use crate::api::Readings;
 use crate::services::{Kind, Link};
 use crate::session::Clients;
 use headwater_client::{AdminClient, ClientConfig, Security};
 use headwater_http::HttpSettings;
-use headwater_http::internal::{
-    http_settings, http_table, idle_time, log_warnings, unknown_settings, with_providers,
-};
+use headwater_http::internal::http_settings;
 use headwater_operations::internal::{ServiceTopics, TopicKind};
 use headwater_settings::internal::{flag, list, take, take_table, text};
-use headwater_settings::{Finding, Properties, Setting};
-use headwater_types::nearest;
+use headwater_settings::{Finding, Properties};
 use std::collections::BTreeMap;
-use std::fmt::{self, Display};
 use std::time::Duration;
 
-const DEFAULT_PORT: u16 = 9021;
-const METHOD: &str = "authentication.method";
+pub(super) const AUTHORIZATION: &str = "authorization.";
+const CLIENT: &str = "client.";
+const SERVICES: [Kind; 3] = [Kind::Registry, Kind::Connect, Kind::Sql];
 
 headwater_settings::table! {
     TABLE:
@@ -25,40 +26,22 @@ headwater_settings::table! {
     SERVICE_TOPICS = text("service.topics");
 }
 
-/// The HTTP server and the links read these.
-const OTHERS: [&str; 4] = ["host.name", "schema.registry.url", "connect.url", "sql.url"];
-
-/// A name with one of these parts may be meant to protect the console.
-const PROTECTING: [&str; 14] = [
-    "access",
-    "auth",
-    "certificate",
-    "credential",
-    "jaas",
-    "only",
-    "password",
-    "sasl",
-    "secur",
-    "ssl",
-    "tls",
-    "token",
-    "topic",
-    "user",
-];
+/// The links read these.
+pub(super) const OTHERS: [&str; 3] = ["schema.registry.url", "connect.url", "sql.url"];
 
 /// The settings that give the console a login of its own at the brokers.
 const OWN_LOGIN: [&str; 3] =
     ["sasl.jaas.config", "sasl.username", "sasl.oauthbearer.token.endpoint.url"];
 
-/// A console cannot start with these settings. The text names the setting, and holds no secret.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{0}")]
-pub struct ConfigError(pub(crate) String);
-
-/// The checked settings of a [`Console`](crate::Console).
 #[derive(Clone)]
-pub struct ConsoleConfig {
-    pub(crate) http: HttpSettings,
+pub(crate) struct ClusterConfig {
+    /// `None` in a console whose settings name no cluster.
+    pub(crate) name: Option<String>,
+    /// The reason why the cluster is disabled. The other fields then hold placeholders, and nothing may connect.
+    pub(crate) error: Option<ConfigError>,
+    /// Only its `authorization.*` counts.
+    pub(crate) authorization: HttpSettings,
+    pub(crate) readings: Readings,
     /// The time for a client to read on in an answer.
     pub(crate) idle: Duration,
     /// The settings of Kafka clients, without their prefix.
@@ -84,31 +67,47 @@ pub(crate) struct Login<'a> {
     pub password: &'a str,
 }
 
-impl ConsoleConfig {
-    /// Reads the settings of `docs/services/console.md`, and the files that they name. It logs a warning for each name that it
-    /// does not know.
-    ///
-    /// # Errors
-    /// A value is wrong, a security setting is misspelled, or other machines could use the console without a login.
-    pub fn from_properties(given: BTreeMap<String, String>) -> Result<Self, ConfigError> {
-        log_warnings("console", |warnings| Self::read(&given, warnings)).map_err(ConfigError)
+/// Whether a setting describes one cluster.
+pub(super) fn has_setting(name: &str) -> bool {
+    TABLE.iter().any(|setting| setting.has_name(name))
+        || [CLIENT, AUTHORIZATION].iter().any(|prefix| name.starts_with(prefix))
+        || SERVICES.iter().any(|kind| name.starts_with(kind.prefix()))
+}
+
+impl ClusterConfig {
+    /// As [`Self::parse`], but only an error in a security setting is fatal. Any other one disables the cluster.
+    pub(super) fn parse_or_disable(
+        name: Option<&str>,
+        given: Properties,
+        warnings: &mut Vec<Finding>,
+    ) -> Result<Self, ConfigError> {
+        let error = match Self::parse(name, given.clone(), warnings) {
+            Ok(config) => return Ok(config),
+            Err(error) => error,
+        };
+        // If the security settings alone pass, then the error is in another one.
+        let mut security = given.clone();
+        security.retain(|name, _| reject_protection(name).is_err());
+        security.insert(BOOTSTRAP.name.to_owned(), "localhost:9092".to_owned());
+        for name in OTHERS {
+            let Some(url) = given.get(name).filter(|url| !url.trim().is_empty()) else { continue };
+            let scheme = if url.trim().starts_with("http:") { "http" } else { "https" };
+            security.insert(name.to_owned(), format!("{scheme}://localhost"));
+        }
+        Ok(Self { error: Some(error), ..Self::parse(name, security, &mut Vec::new())? })
     }
 
-    /// The same, but the caller gets the warnings.
-    #[doc(hidden)]
-    pub fn read(given: &Properties, warnings: &mut Vec<Finding>) -> Result<Self, String> {
-        with_providers(given, |resolved| Self::parse(resolved, warnings))
-    }
-
-    fn parse(mut given: Properties, warnings: &mut Vec<Finding>) -> Result<Self, ConfigError> {
-        // An empty value may come from a variable that was not set.
-        let is_empty =
-            |it: &Setting| given.get(it.name).is_some_and(|value| value.trim().is_empty());
-        if let Some(setting) = [BOOTSTRAP, READ_ONLY].into_iter().find(is_empty) {
-            return Err(plain(format!("{setting} is empty: give it a value, or remove it")));
+    pub(super) fn parse(
+        name: Option<&str>,
+        mut given: Properties,
+        warnings: &mut Vec<Finding>,
+    ) -> Result<Self, ConfigError> {
+        reject_empty(&given, &[BOOTSTRAP, READ_ONLY])?;
+        if name.is_some() && !given.contains_key(BOOTSTRAP.name) {
+            return Err(plain(format!("{BOOTSTRAP} is missing")));
         }
         let own = take_table(TABLE, &mut given).map_err(ConfigError)?;
-        let mut client = take(&mut given, "client.");
+        let mut client = take(&mut given, CLIENT);
         if client.insert(BOOTSTRAP.name.to_owned(), own.text(BOOTSTRAP).to_owned()).is_some() {
             return Err(plain("write bootstrap.servers without client. in front"));
         }
@@ -120,15 +119,22 @@ impl ConsoleConfig {
         let registry = Link::from_settings(Kind::Registry, &mut given)?;
         let connect = Link::from_settings(Kind::Connect, &mut given)?;
         let sql = Link::from_settings(Kind::Sql, &mut given)?;
-        let known = [TABLE, &OTHERS.map(text)].concat();
-        for warning in unknown_settings(&known, given.keys()) {
-            reject_protection(&warning.name)?;
-            warnings.push(warning);
+        let is_of_console = |name: &&String| {
+            is_of_server(name) || super::TABLE.iter().any(|setting| setting.has_name(name))
+        };
+        if let Some(name) = given.keys().find(is_of_console) {
+            return Err(plain(format!(
+                "{name} applies to all clusters: remove clusters.NAME. from it"
+            )));
         }
-        let http = http(given, has_login)?;
-        let config = Self {
-            idle: idle_time(&http),
-            http,
+        check_unknown(&given, warnings)?;
+        let mut config = Self {
+            name: name.map(str::to_owned),
+            error: None,
+            authorization: http_settings(&given, 0, "").map_err(plain)?,
+            readings: Readings::default(),
+            // The HTTP server's settings decide it.
+            idle: Duration::ZERO,
             client,
             has_login,
             mechanisms,
@@ -145,16 +151,29 @@ impl ConsoleConfig {
         if !has_login {
             config.kafka(None)?;
         }
-        Ok(config.with_service_topics(ServiceTopics::default()))
+        config.set_service_topics(ServiceTopics::default());
+        Ok(config)
     }
 
-    /// Tells the console the topics of embedded services.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn with_service_topics(self, mut service_topics: ServiceTopics) -> Self {
+    pub(super) fn set_service_topics(&mut self, mut service_topics: ServiceTopics) {
         // The setting names no kinds, and this kind has the most guards.
         self.named_topics.iter().for_each(|it| service_topics.add(it, TopicKind::ConnectConfigs));
-        Self { service_topics, ..self }
+        self.service_topics = service_topics;
+    }
+
+    /// The name, also of a cluster that the settings do not name.
+    pub(crate) fn id(&self) -> &str {
+        self.name.as_deref().unwrap_or(DEFAULT_NAME)
+    }
+
+    /// The beginning of a named cluster's paths, without the sub-path.
+    pub(crate) fn path(&self) -> Option<String> {
+        self.name.as_ref().map(|name| format!("/clusters/{name}"))
+    }
+
+    /// An object of the audit log, with the cluster's name.
+    pub(crate) fn audited(&self, object: &str) -> String {
+        self.name.as_ref().map_or_else(|| object.to_owned(), |name| format!("{name}: {object}"))
     }
 
     /// The clients of one user, or else those of the console itself.
@@ -190,48 +209,4 @@ fn take_mechanisms(client: &mut BTreeMap<String, String>) -> Result<Vec<String>,
         return Err(plain("client.sasl.mechanism must name PLAIN, SCRAM-SHA-256 or SCRAM-SHA-512"));
     }
     Ok(mechanisms)
-}
-
-/// Rejects an unknown name that may be a misspelled protection, such as `readonly` or `ssl.clientauth`.
-fn reject_protection(name: &str) -> Result<(), ConfigError> {
-    let protects =
-        |name: &str| PROTECTING.iter().any(|part| name.to_ascii_lowercase().contains(part));
-    let known = [TABLE, &http_table()].concat();
-    let protections = known.iter().filter(|it| it.is_refused || protects(it.name));
-    let advice = match nearest(name, protections.map(|it| it.name)) {
-        Some(near) => format!("; did you mean {near}?"),
-        None if Security::reads(name) => "; for the brokers, put client. in front".to_owned(),
-        None if protects(name) => String::new(),
-        None => return Ok(()),
-    };
-    Err(plain(format!("the console has no setting {name}{advice}")))
-}
-
-fn http(mut given: BTreeMap<String, String>, has_login: bool) -> Result<HttpSettings, ConfigError> {
-    let method = given.get(METHOD).map(|it| it.trim().to_ascii_uppercase());
-    if method.as_deref() == Some("OPEN") && !has_login {
-        return Err(plain(
-            "authentication.method=OPEN: without a login the console serves loopback only",
-        ));
-    }
-    // The console's own login guards the calls then.
-    if has_login
-        && method.is_none_or(|it| it == "NONE")
-        && !given.contains_key("authentication.users.file")
-    {
-        given.insert(METHOD.to_owned(), "OPEN".to_owned());
-    }
-    let advice =
-        "set client.security.protocol=SASL_SSL, so that people log in with their Kafka credentials";
-    http_settings(&given, DEFAULT_PORT, advice).map_err(plain)
-}
-
-pub(crate) fn plain(error: impl Display) -> ConfigError {
-    ConfigError(error.to_string())
-}
-
-impl fmt::Debug for ConsoleConfig {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        formatter.debug_struct("ConsoleConfig").finish_non_exhaustive()
-    }
 }
