@@ -29,6 +29,10 @@ admin:
   # A secret with the key `password`, without spaces, commas and semicolons. By default the chart generates one.
   secret: ""
 
+# A secret with the key `keys`, such as the output of `openssl rand -hex 32`. With it, a login at the console works on
+# every pod. The chart generates one unless admin.secret is set.
+sessionSecret: ""
+
 # More principals that ACLs do not restrict, such as User:ops.
 superUsers: []
 

@@ -54,6 +54,13 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
 {{- .Values.admin.secret | default (printf "%s-admin" (include "headwater.name" .)) -}}
 {{- end -}}
 
+{{/* It may be empty. Users with an admin.secret may only render the chart, and then it cannot keep a generated key. */}}
+{{- define "headwater.sessionSecret" -}}
+{{- if not (has "console" (.Values.without | default list)) -}}
+{{- .Values.sessionSecret | default (ternary (printf "%s-session" (include "headwater.name" .)) "" (empty .Values.admin.secret)) -}}
+{{- end -}}
+{{- end -}}
+
 {{/* A node's file. Takes the root and the node's id. */}}
 {{- define "headwater.properties" -}}
 {{- $root := first . -}}
@@ -97,6 +104,9 @@ app.kubernetes.io/instance: {{ include "headwater.name" . | quote }}
   "config.providers.env.class" "org.apache.kafka.common.config.provider.EnvVarConfigProvider"
 -}}
 {{- $own = merge $own (include "headwater.stores" $root | fromYaml) -}}
+{{- if include "headwater.sessionSecret" $root -}}
+{{- $_ := set $own "console.session.keys.file" "/etc/headwater/session/keys" -}}
+{{- end -}}
 {{- range $key, $_ := $values.config -}}
 {{- if or (hasKey $own $key) (has $key (list "broker.id" "controller.quorum.voters" "metadata.log.dir")) -}}
 {{- fail (printf "config: remove %s, because the chart controls it" $key) -}}

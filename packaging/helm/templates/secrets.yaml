@@ -9,6 +9,11 @@ A tool that only renders the chart cannot look them up. They are immutable, so t
 {{- $_ := set $secrets $name ((lookup "v1" "Secret" .Release.Namespace $name).data | default (dict "password" (randAlphaNum 32 | b64enc))) -}}
 {{- end -}}
 
+{{- if and (include "headwater.sessionSecret" .) (not .Values.sessionSecret) -}}
+{{- $name := include "headwater.sessionSecret" . -}}
+{{- $_ := set $secrets $name ((lookup "v1" "Secret" .Release.Namespace $name).data | default (dict "keys" (randAlphaNum 48 | b64enc))) -}}
+{{- end -}}
+
 {{- if not .Values.tls.secret -}}
 {{- $caName := printf "%s-ca" (include "headwater.name" .) -}}
 {{- $ca := (lookup "v1" "Secret" .Release.Namespace $caName).data -}}

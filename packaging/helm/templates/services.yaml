@@ -28,7 +28,7 @@ metadata:
   labels: {{- include "headwater.selector" . | nindent 4 }}
 spec:
   selector: {{- include "headwater.selector" . | nindent 4 }}
-  # A login at the console and a consumer of the REST proxy live on one node. A login lasts 8 hours.
+  # A consumer of the REST proxy lives on one node. So does a login at a console without a session key, for 8 hours.
   sessionAffinity: ClientIP
   sessionAffinityConfig:
     clientIP: {timeoutSeconds: 28800}

@@ -122,6 +122,9 @@ spec:
             - {name: config, mountPath: /etc/headwater/config, readOnly: true}
             - {name: tls, mountPath: /etc/headwater/tls, readOnly: true}
             - {name: admin, mountPath: /etc/headwater/admin, readOnly: true}
+            {{- if include "headwater.sessionSecret" . }}
+            - {name: session, mountPath: /etc/headwater/session, readOnly: true}
+            {{- end }}
             {{- range .Values.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
@@ -144,6 +147,14 @@ spec:
             defaultMode: 288
             items:
               - {key: password, path: password}
+        {{- with include "headwater.sessionSecret" . }}
+        - name: session
+          secret:
+            secretName: {{ quote . }}
+            defaultMode: 288
+            items:
+              - {key: keys, path: keys}
+        {{- end }}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}
         {{- end }}
