@@ -52,7 +52,7 @@ impl TryFrom<String> for Long {
     type Error = String;
 
     fn try_from(text: String) -> Result<Long, String> {
-        text.trim().parse().map(Long).map_err(|_| format!("{text:?} is no whole number"))
+        text.trim().parse().map(Long).map_err(|_| format!("{text:?} is not an integer"))
     }
 }
 

@@ -53,7 +53,7 @@ impl Pages {
             }
         };
         found.filter(|_| method.is_safe()).unwrap_or_else(|| {
-            let remedy = "Load the page again: the console may have been upgraded.";
+            let remedy = "Reload the page: the console may have been upgraded.";
             Failure::missing("The console has no such address").remedy(remedy).into_response()
         })
     }

@@ -45,6 +45,7 @@ table! {
     "POST" "session.sso", "begin single sign-on", Login, NONE;
     "POST" "session.callback", "finish single sign-on", Login, NONE;
     "POST" "about", "show the console's settings", Login, NONE;
+    "POST" "permissions.check", "check one's own permissions", Login, NONE;
     "POST" "cluster.id", "show the cluster's id", Login, NONE;
     "POST" "cluster.health", "check the cluster's health", Cluster(Describe), NONE;
     "POST" "cluster.overview", "show the overview", FILTERED, NONE;
@@ -58,6 +59,8 @@ table! {
     "POST" "topics.create", "create a topic", Topic(Create), TOPIC_NAME;
     "POST" "topics.grow", "add partitions", Topic(Alter), TOPIC_NAME;
     "POST" "topics.delete", "delete a topic", Topic(Delete), TOPIC_NAME;
+    "POST" "topics.preview_empty", "preview a deletion of records", Topic(Describe), TOPIC;
+    "POST" "topics.empty", "delete records", Topic(Delete), &[("topic", "/topic"), ("partitions", "/partitions")];
     "POST" "settings.list", "list settings", Handler("DESCRIBE_CONFIGS on the topic, or on the cluster for a broker"),
         &[("topic", "/topic"), ("broker", "/broker")];
     "POST" "settings.alter", "change a setting", Handler("ALTER_CONFIGS on the topic, or on the cluster for a broker"), SETTING;
@@ -86,9 +89,15 @@ table! {
 
     "POST" "brokers.list", "list brokers", Cluster(Describe), NONE;
     "POST" "brokers.quorum", "describe the quorum", Cluster(Describe), NONE;
-    "POST" "moves.list", "list moves", Cluster(Describe), NONE;
-    "POST" "moves.cancel", "cancel moves", Cluster(Alter), NONE;
+    "POST" "moves.list", "list reassignments", Cluster(Describe), NONE;
+    "POST" "moves.cancel", "cancel reassignments", Cluster(Alter), NONE;
     "POST" "moves.unthrottle", "remove the throttle", Cluster(Alter), NONE;
+    "POST" "reassign.plan", "preview a reassignment", Cluster(Describe), TOPIC, "DESCRIBE on the topic";
+    "POST" "reassign.start", "reassign partitions", Cluster(Alter),
+        &[("topic", "/topic"), ("partitions", "/partitions"), ("to", "/to")], "DESCRIBE on the topic";
+    "POST" "leaders.plan", "preview a leader election", Cluster(Describe), TOPIC, "DESCRIBE on the topic";
+    "POST" "leaders.elect", "elect leaders", Cluster(Alter),
+        &[("topic", "/topic"), ("partitions", "/partitions"), ("unclean", "/is_unclean")], "DESCRIBE on the topic";
     "POST" "drain.plan", "preview a drain", Cluster(Describe), BROKER;
     "POST" "drain.start", "drain a broker", Cluster(Alter), BROKER;
     "POST" "drain.list", "list one's own drains", Login, NONE;
@@ -112,6 +121,7 @@ table! {
 
     "POST" "connectors.list", "list connectors", OF_CONNECT, NONE;
     "POST" "connectors.describe", "describe a connector", Connector(DescribeConfigs), &[("connector", "/name")], "DESCRIBE on it";
+    "POST" "connectors.offsets", "list a connector's offsets", Connector(DescribeConfigs), &[("connector", "/name")];
     "POST" "connectors.control", "control a connector", OF_CONNECT, &[("connector", "/name"), ("verb", "/verb")];
     "POST" "connectors.plugins", "list plugins", OF_CONNECT, NONE;
     "POST" "connectors.form", "describe a plugin", OF_CONNECT, &[("plugin", "/name")];

@@ -163,7 +163,7 @@ impl Link {
         let body: &[u8] = if answer.body.is_empty() { b"null" } else { &answer.body };
         serde_json::from_slice(body).map_err(|error| {
             Failure::unavailable(format!(
-                "{} gave an answer of another form: {error}",
+                "{} sent an unexpected response: {error}",
                 self.kind.title()
             ))
         })
@@ -209,7 +209,10 @@ impl Link {
             self.kind.title(),
             self.url()
         ))
-        .remedy(format!("Check that it runs, and the setting {}url.", self.kind.prefix()))
+        .remedy(format!(
+            "Check that it is running, and check the setting {}url.",
+            self.kind.prefix()
+        ))
     }
 
     fn refusal(&self, status: u16, body: &[u8]) -> Failure {
@@ -220,12 +223,11 @@ impl Link {
         // A 401 would send the page to the console's own login.
         match StatusCode::from_u16(status) {
             Ok(StatusCode::UNAUTHORIZED) => {
-                Failure::forbidden(format!("{} refuses the login", self.kind.title())).remedy(
-                    format!(
+                Failure::forbidden(format!("{} rejected the credentials", self.kind.title()))
+                    .remedy(format!(
                         "Set authentication.method=KAFKA there, or set {}basic.auth.user.info.",
                         self.kind.prefix()
-                    ),
-                )
+                    ))
             }
             Ok(status) if status.is_client_error() => Failure::new(status, message),
             _ => Failure::unavailable(message),

@@ -128,7 +128,7 @@ impl Session {
         if !self.may_on_cluster(fallback).await? {
             let title = kind.title();
             return Err(Failure::forbidden(format!(
-                "{title} does not apply your ACLs, so you need the permission {fallback} on the cluster"
+                "{title} does not apply your ACLs, so you need the {fallback} permission on the cluster"
             ))
             .remedy("Ask an administrator for that ACL, or to set authentication.method=KAFKA at that service."));
         }

@@ -11,7 +11,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 /// The refusal of a form that would overwrite a newer change of `thing`.
 pub(super) fn outdated(thing: impl Display) -> Failure {
-    let message = format!("Somebody has changed {thing} since you opened this form");
+    let message = format!("Someone else changed {thing} after you opened this form");
     Failure::new(StatusCode::CONFLICT, message)
         .remedy("Nothing was saved. Reload the page, and make your change again.")
 }

@@ -7,7 +7,7 @@ use super::connectors::{self, ConnectorLinks};
 use super::sql::{self, QueryLinks};
 use crate::calls::Calls;
 use crate::failure::Outcome;
-use crate::history::{self, Sample};
+use crate::history::{self, Lag, Sample};
 use crate::session::Session;
 use headwater_operations::PROBE_TIMEOUT;
 use serde::{Deserialize, Serialize};
@@ -53,7 +53,7 @@ struct FlowNode {
     state: Option<String>,
     /// Records a second.
     rate: Option<f64>,
-    lag: Option<i64>,
+    lag: Lag,
     /// The SQL table that a topic holds.
     table: Option<String>,
 }
@@ -102,11 +102,10 @@ async fn ask<T>(
         return Ok(Vec::new());
     }
     match tokio::time::timeout(PROBE_TIMEOUT, links).await {
-        Ok(links) => {
-            links.map_err(|failure| format!("The map lacks the {things}. {}.", failure.message))
-        }
+        Ok(links) => links
+            .map_err(|failure| format!("The map cannot show the {things}. {}.", failure.message)),
         Err(_) => {
-            Err(format!("The map lacks the {things}, because their service does not answer."))
+            Err(format!("The map cannot show the {things}, because their service does not answer."))
         }
     }
 }
@@ -169,7 +168,7 @@ impl<'a> Graph<'a> {
     fn add_worker(&mut self, key: Key<'a>, state: &str, group: Option<&str>) {
         self.nodes.entry(key).or_insert_with(|| {
             let group = group.and_then(|id| self.sample.groups.get(id));
-            let (rate, lag) = (None, group.and_then(|it| it.lag));
+            let (rate, lag) = (None, group.map(|it| it.lag).unwrap_or_default());
             FlowNode {
                 kind: key.0,
                 name: key.1.to_owned(),
@@ -184,8 +183,14 @@ impl<'a> Graph<'a> {
     /// `None` if the topic does not exist, or the user may not see it.
     fn add_topic(&mut self, name: &'a str) -> Option<(Key<'a>, bool)> {
         let (rate, kind) = (self.sample.topics.get(name)?.rate, FlowKind::Topic);
-        let node =
-            || FlowNode { kind, name: name.to_owned(), state: None, rate, lag: None, table: None };
+        let node = || FlowNode {
+            kind,
+            name: name.to_owned(),
+            state: None,
+            rate,
+            lag: Lag::default(),
+            table: None,
+        };
         self.nodes.entry((kind, name)).or_insert_with(node);
         Some(((kind, name), rate > Some(0.0)))
     }

@@ -3,7 +3,7 @@
 use super::topics::only;
 use crate::calls::{Calls, Long, Named, Nothing};
 use crate::failure::{Failure, Outcome};
-use crate::history::{self, GroupSample, Point, Sample, Series};
+use crate::history::{self, GroupSample, Lag, Point, Sample, Series};
 use crate::session::Session;
 use axum::http::StatusCode;
 use headwater_client::AdminClient;
@@ -35,7 +35,7 @@ struct GroupRow {
     state: String,
     members: usize,
     topics: Vec<String>,
-    lag: Option<Long>,
+    lag: Lag,
     rate: Option<f64>,
 }
 
@@ -45,7 +45,7 @@ struct GroupDetails {
     state: String,
     assignor: Option<String>,
     coordinator: Option<i32>,
-    lag: Option<Long>,
+    lag: Lag,
     rate: Option<f64>,
     past_lag: Vec<Point>,
     topics: Vec<GroupTopic>,
@@ -58,7 +58,7 @@ struct GroupDetails {
 struct GroupTopic {
     topic: String,
     partitions: usize,
-    lag: Option<Long>,
+    lag: Lag,
     /// Records a second.
     written: Option<f64>,
     read: Option<f64>,
@@ -69,8 +69,9 @@ struct GroupOffset {
     topic: String,
     partition: i32,
     committed: Option<Long>,
+    start: Option<Long>,
     end: Option<Long>,
-    lag: Option<Long>,
+    lag: Lag,
     client_id: Option<String>,
     host: Option<String>,
 }
@@ -106,7 +107,7 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<GroupList> {
         state: group.state.clone(),
         members: group.members,
         topics: group.topics.keys().cloned().collect(),
-        lag: group.lag.map(Long),
+        lag: group.lag,
         rate: group.rate(),
     };
     Ok(GroupList { groups: sample.groups.iter().map(row).collect(), gaps: sample.gaps.clone() })
@@ -153,7 +154,6 @@ async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<Group
     group.partitions.retain(|it| is_shown(&it.topic));
     described.members.iter_mut().for_each(|it| it.assignment.retain(|key| is_shown(&key.topic)));
     if group.partitions.len() < count {
-        group.lag = lag_of(&group.partitions);
         // An error may name a hidden topic.
         report.errors.clear();
     }
@@ -162,7 +162,7 @@ async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<Group
         Some(GroupTopic {
             topic: topic.clone(),
             partitions: partitions.len(),
-            lag: lag_of(partitions).map(Long),
+            lag: lag_of(partitions),
             written: sample.topics.get(topic).and_then(|it| it.rate),
             read: sampled.and_then(|it| it.topics.get(topic)?.rate),
         })
@@ -173,7 +173,7 @@ async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<Group
         state: described.state.to_string(),
         assignor: group.assignor,
         coordinator: group.coordinator,
-        lag: group.lag.map(Long),
+        lag: lag_of(&group.partitions),
         rate: sampled.and_then(GroupSample::rate),
         past_lag: history::series(&session, Series::GroupLag(&name)),
         topics: by_topic.filter_map(topic).collect(),
@@ -183,17 +183,18 @@ async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<Group
     })
 }
 
-fn lag_of(partitions: &[lag::Partition]) -> Option<i64> {
-    partitions.iter().filter_map(|it| it.lag).reduce(i64::saturating_add)
+fn lag_of(partitions: &[lag::Partition]) -> Lag {
+    Lag::sum(partitions.iter().map(Lag::from))
 }
 
 fn offset(partition: lag::Partition) -> GroupOffset {
     GroupOffset {
+        lag: Lag::from(&partition),
         topic: partition.topic,
         partition: partition.partition,
         committed: partition.committed.map(Long),
+        start: partition.start.map(Long),
         end: partition.end.map(Long),
-        lag: partition.lag.map(Long),
         client_id: partition.client_id,
         host: partition.host,
     }

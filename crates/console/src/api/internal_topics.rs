@@ -15,7 +15,8 @@ pub(super) async fn refuse(session: &Session, topic: &str, command: &str) -> Out
     } else {
         return Ok(());
     };
-    Err(Failure::bad(message).remedy(format!("`{command}` does it, but that state may be lost.")))
+    Err(Failure::bad(message)
+        .remedy(format!("`{command}` does it anyway, but that state may be lost.")))
 }
 
 /// The kind of a service's topic. The topics of a Connect cluster are often named after its group.

@@ -4,7 +4,7 @@ use super::groups::admin_for;
 use super::topics::only;
 use crate::calls::{Calls, Long};
 use crate::failure::{Failure, Outcome};
-use crate::history;
+use crate::history::{self, Counted};
 use crate::session::Session;
 use headwater_client::AdminClient;
 use headwater_client::acl::Operation;
@@ -43,7 +43,7 @@ struct ResetRow {
     current: Option<Long>,
     new: Long,
     /// The lag after the reset.
-    lag: Option<Long>,
+    lag: Option<Counted>,
 }
 
 pub(super) fn add(calls: &mut Calls) {
@@ -123,7 +123,7 @@ fn rows(report: &Report) -> Outcome<Vec<ResetRow>> {
         partition: row.partition,
         current: row.current.map(Long),
         new: Long(row.new),
-        lag: row.lag.map(Long),
+        lag: row.lag.map(|lag| Counted { value: Long(lag), is_estimate: row.lag_is_estimate }),
     });
     Ok(rows.collect())
 }

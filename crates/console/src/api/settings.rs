@@ -13,12 +13,32 @@ use headwater_client::admin::{
     DescribeConfigs,
 };
 use headwater_http::internal::Resource;
+use headwater_operations::PROBE_TIMEOUT;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
+use tokio::time::timeout;
 use ts_rs::TS;
 
 /// These settings of a topic can make the brokers delete its records.
 const DELETING: [&str; 3] = ["cleanup.policy", "retention.bytes", "retention.ms"];
+
+/// A topic's setting whose default a broker may have under other names, each with its factor. The first that is set wins.
+/// Brokers list only the first name as a synonym.
+const INHERITED: [(&str, &[(&str, i64)]); 4] = [
+    (
+        "retention.ms",
+        &[
+            ("log.retention.ms", 1),
+            ("log.retention.minutes", MINUTE_MS),
+            ("log.retention.hours", HOUR_MS),
+        ],
+    ),
+    ("segment.ms", &[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)]),
+    ("segment.jitter.ms", &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR_MS)]),
+    ("flush.ms", &[("log.flush.interval.ms", 1), ("log.flush.scheduler.interval.ms", 1)]),
+];
+const MINUTE_MS: i64 = 60_000;
+const HOUR_MS: i64 = 60 * MINUTE_MS;
 
 #[derive(Deserialize, TS)]
 #[serde(rename_all = "lowercase")]
@@ -81,8 +101,29 @@ async fn list(session: Arc<Session>, owner: SettingsOwner) -> Outcome<Vec<Settin
     let call = DescribeConfigs { resources, synonyms: true, documentation: true };
     let entries = only(session.admin.describe_configs(call).await)?;
     let mut rows: Vec<_> = entries.into_iter().map(|entry| row(entry, own)).collect();
+    for row in &mut rows {
+        let names = INHERITED.iter().find(|it| it.0 == row.name).map(|it| it.1);
+        if let Some(names) = names.filter(|_| row.is_own && row.default.is_none()) {
+            row.default = timeout(PROBE_TIMEOUT, inherited(&session, names)).await.ok().flatten();
+        }
+    }
     rows.sort_by(|one, other| (!one.is_own, &one.name).cmp(&(!other.is_own, &other.name)));
     Ok(rows)
+}
+
+/// The default in milliseconds, if the user may read a broker's settings.
+async fn inherited(session: &Session, names: &[(&str, i64)]) -> Option<String> {
+    session.may_on_cluster(Operation::DescribeConfigs).await.ok().filter(|may| *may)?;
+    let broker = session.admin.describe_cluster(Default::default()).await.ok()?.brokers.first()?.id;
+    let wanted: Vec<String> = names.iter().map(|it| it.0.to_owned()).collect();
+    let resources = [(ConfigResource::broker(broker), Some(wanted))].into();
+    let call = DescribeConfigs { resources, ..Default::default() };
+    let entries = only(session.admin.describe_configs(call).await).ok()?;
+    names.iter().find_map(|(name, factor)| {
+        let value = entries.iter().find(|entry| entry.name == *name)?.value.as_ref()?;
+        // A negative time means "no limit" in each unit.
+        Some(value.parse::<i64>().ok()?.saturating_mul(*factor).max(-1).to_string())
+    })
 }
 
 fn row(entry: ConfigEntry, own: ConfigSource) -> SettingRow {

@@ -1,10 +1,10 @@
-//! Topics: the list, one topic with its partitions and readers, and the changes.
+//! Topics: the list, one topic with its partitions and consumers, and the changes.
 
 use super::changes::until_shown;
 use super::internal_topics;
 use crate::calls::{Calls, Long, Named, Nothing};
 use crate::failure::{Failure, Outcome};
-use crate::history::{self, Point, Sample, Series, TopicSample};
+use crate::history::{self, Counted, Lag, Point, Sample, Series, TopicSample};
 use crate::session::Session;
 use headwater_client::admin::{
     CreatePartitions, CreateTopics, DeleteTopics, MorePartitions, NewTopic, PartitionDescription,
@@ -30,7 +30,7 @@ struct TopicRow {
     is_internal: bool,
     partitions: usize,
     replicas: usize,
-    records: Option<Long>,
+    records: Option<Counted>,
     bytes: Option<i64>,
     rate: Option<f64>,
     under_replicated: usize,
@@ -52,6 +52,7 @@ struct TopicPartitionRow {
     in_sync: Vec<i32>,
     start: Option<Long>,
     end: Option<Long>,
+    records: Option<Counted>,
     bytes: Option<i64>,
     rate: Option<f64>,
 }
@@ -63,7 +64,7 @@ struct TopicReader {
     kind: String,
     state: String,
     members: usize,
-    lag: Option<Long>,
+    lag: Lag,
     rate: Option<f64>,
 }
 
@@ -105,7 +106,7 @@ fn row(name: &str, topic: &TopicSample) -> TopicRow {
         is_internal: topic.internal,
         partitions: topic.partitions,
         replicas: topic.replicas,
-        records: topic.logs.iter().any(|log| log.end.is_some()).then_some(Long(topic.records)),
+        records: topic.records(),
         bytes: topic.bytes,
         rate: topic.rate,
         under_replicated: topic.under_replicated,
@@ -156,6 +157,7 @@ async fn partitions(session: Arc<Session>, Named { name }: Named) -> Outcome<Top
             in_sync: ids(&partition.in_sync),
             start: log.start.map(Long),
             end: log.end.map(Long),
+            records: log.records(),
             bytes: log.bytes,
             rate: log.rate,
         }
@@ -176,7 +178,7 @@ async fn readers(session: Arc<Session>, Named { name }: Named) -> Outcome<Vec<To
             kind: group.kind.clone(),
             state: group.state.clone(),
             members: group.members,
-            lag: reading.lag.map(Long),
+            lag: reading.lag,
             rate: reading.rate,
         })
     });

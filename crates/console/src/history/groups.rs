@@ -2,6 +2,7 @@
 
 use super::sample::soon;
 use super::topics::TopicSample;
+use super::{Lag, Sample};
 use crate::failure::{Failure, Outcome};
 use headwater_client::admin::{
     GroupOffsets, GroupState, GroupType, ListGroupOffsets, ListGroups, PartitionKey,
@@ -27,8 +28,7 @@ pub(crate) struct GroupSample {
     /// Kafka's name of the state.
     pub state: String,
     pub members: usize,
-    /// `None` if the group has committed nothing.
-    pub lag: Option<i64>,
+    pub lag: Lag,
     /// The topics in which the group has offsets or assignments.
     pub topics: BTreeMap<String, Reading>,
 }
@@ -36,7 +36,7 @@ pub(crate) struct GroupSample {
 /// One group in one topic.
 #[derive(Default)]
 pub(crate) struct Reading {
-    pub lag: Option<i64>,
+    pub lag: Lag,
     /// Records a second, by the committed offsets.
     pub rate: Option<f64>,
     committed: BTreeMap<i32, i64>,
@@ -59,19 +59,27 @@ impl GroupSample {
     }
 
     /// Without `seconds` the old rates stay.
-    pub(super) fn add_rates(&mut self, old: &GroupSample, seconds: Option<f64>) {
+    pub(super) fn add_rates(
+        &mut self,
+        old: &GroupSample,
+        seconds: Option<f64>,
+        topics: &BTreeMap<String, TopicSample>,
+    ) {
         for (name, new) in &mut self.topics {
             if let Some(old) = old.topics.get(name) {
-                new.rate = seconds.map_or(old.rate, |seconds| Some(new.rate_since(old, seconds)));
+                new.rate = seconds.map_or(old.rate, |seconds| {
+                    Some(new.rate_since(old, seconds, topics.get(name)))
+                });
             }
         }
     }
 }
 
 impl Reading {
-    fn rate_since(&self, old: &Reading, seconds: f64) -> f64 {
+    fn rate_since(&self, old: &Reading, seconds: f64, topic: Option<&TopicSample>) -> f64 {
         let read = self.committed.iter().filter_map(|(partition, new)| {
-            Some(new.saturating_sub(*old.committed.get(partition)?).max(0) as f64)
+            let offsets = *old.committed.get(partition)?..*new;
+            Some(topic?.log(*partition)?.tail.coverage.count(offsets).records as f64)
         });
         let now = read.sum::<f64>() / seconds;
         let mean = now + (old.rate.unwrap_or(now) - now) * (-seconds / SMOOTHING_SECONDS).exp();
@@ -91,16 +99,28 @@ impl Found {
         allows(Resource::Group(&self.0)).then_some(self)
     }
 
-    pub fn measured(self, topics: &BTreeMap<String, TopicSample>) -> (String, GroupSample) {
+    pub fn measured(
+        self,
+        topics: &BTreeMap<String, TopicSample>,
+        base: Option<&Sample>,
+    ) -> (String, GroupSample) {
         let Found(name, mut group) = self;
+        let old = base.and_then(|base| base.groups.get(&name));
         for (topic, reading) in &mut group.topics {
+            let old = old.and_then(|old| old.topics.get(topic));
             let Some(topic) = topics.get(topic) else { continue };
             let lags = reading.committed.iter().filter_map(|(&partition, &offset)| {
-                Some(topic.log(partition)?.end?.saturating_sub(offset).max(0))
+                let log = topic.log(partition)?;
+                let offsets = log.offsets()?;
+                // A commit since the last sample may be newer than the end that this one has seen.
+                let is_older =
+                    old.is_some_and(|old| old.committed.get(&partition) == Some(&offset));
+                let offset = if is_older { offset } else { offset.min(offsets.end) };
+                Some(Lag::from(log.tail.coverage.lag(offset, offsets)))
             });
-            reading.lag = lags.reduce(i64::saturating_add);
+            reading.lag = Lag::sum(lags);
         }
-        group.lag = group.topics.values().filter_map(|it| it.lag).reduce(i64::saturating_add);
+        group.lag = Lag::sum(group.topics.values().map(|it| it.lag));
         (name, group)
     }
 }
@@ -134,7 +154,7 @@ pub(super) async fn ask(admin: &AdminClient, broker: BrokerId) -> Outcome<Vec<Fo
         }
         let kind = kind_of(&listing.kind, &listing.protocol_type);
         let (state, members) = (state.to_string(), members.len());
-        Found(listing.group, GroupSample { kind, state, members, lag: None, topics })
+        Found(listing.group, GroupSample { kind, state, members, lag: Lag::default(), topics })
     });
     Ok(found.collect())
 }

@@ -3,11 +3,14 @@
 //! Kafka keeps no rates and no past, so each session samples the cluster in the background, and keeps what its user may describe.
 //! The lists of the pages come from the latest sample and ask no broker.
 
+mod counts;
 mod groups;
 mod sample;
 mod series;
+mod tails;
 mod topics;
 
+pub(crate) use counts::{Counted, Lag};
 pub(crate) use groups::{GroupSample, kind_of};
 pub(crate) use sample::Sample;
 pub(crate) use series::{Point, Series};

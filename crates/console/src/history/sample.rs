@@ -2,6 +2,7 @@
 
 use super::SPAN_MIN;
 use super::groups::{self, GroupSample};
+use super::tails;
 use super::topics::{self, TopicSample};
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
@@ -73,11 +74,12 @@ impl Sample {
             let logs = logs.map(|logs| logs.add_to(&mut sample.topics));
             if let Err(failure) = groups.map(|groups| found.extend(groups)).and(logs) {
                 let reason = failure.message;
-                sample.gaps.push(format!("Numbers of broker {broker} are missing: {reason}"));
+                sample.gaps.push(format!("Data from broker {broker} is missing: {reason}"));
             }
         }
+        tails::read(admin, &mut sample.topics, base).await;
         let found = found.into_iter().filter_map(|group| group.permitted(&permissions));
-        sample.groups = found.map(|group| group.measured(&sample.topics)).collect();
+        sample.groups = found.map(|group| group.measured(&sample.topics, base)).collect();
         if let Some(base) = base {
             sample.add_rates(base);
         }
@@ -92,7 +94,7 @@ impl Sample {
 
     /// The lag of all groups.
     pub fn lag(&self) -> i64 {
-        self.groups.values().filter_map(|group| group.lag).fold(0, i64::saturating_add)
+        self.groups.values().filter_map(|group| group.lag.value()).fold(0, i64::saturating_add)
     }
 
     /// `None` if the time is too short for a rate.
@@ -110,7 +112,7 @@ impl Sample {
         }
         for (name, group) in &mut self.groups {
             if let Some(old) = base.groups.get(name) {
-                group.add_rates(old, seconds);
+                group.add_rates(old, seconds, &self.topics);
             }
         }
     }
@@ -124,8 +126,10 @@ pub(super) async fn soon<T, E: Into<Failure>>(
         Ok(outcome) => outcome.map_err(Into::into),
         Err(_) => {
             let seconds = PROBE_TIMEOUT.as_secs();
-            Err(Failure::unavailable(format!("The cluster gave no answer in {seconds} seconds"))
-                .remedy("Check that the brokers run, and that the console can reach them."))
+            Err(Failure::unavailable(format!(
+                "The cluster did not answer within {seconds} seconds"
+            ))
+            .remedy("Check that the brokers are running, and that the console can reach them."))
         }
     }
 }

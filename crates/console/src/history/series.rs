@@ -55,7 +55,7 @@ impl Past {
         let most =
             (VALUES_MAX / (sample.topics.len() + sample.groups.len()).max(1)).min(POINTS_MAX);
         push_each(&mut self.topics, &sample.topics, most, |topic| topic.rate);
-        push_each(&mut self.groups, &sample.groups, most, |group| Some(group.lag? as f64));
+        push_each(&mut self.groups, &sample.groups, most, |group| Some(group.lag.value()? as f64));
     }
 
     pub fn points(&self, series: Series<'_>) -> Vec<Point> {

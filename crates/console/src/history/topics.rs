@@ -1,6 +1,8 @@
 //! The topics of a sample: their replicas from the metadata, and their logs from the leaders.
 
+use super::Counted;
 use super::sample::soon;
+use super::tails::Tail;
 use crate::failure::{Failure, Outcome};
 use headwater_client::admin::{DescribeLogDirs, LogDirDescription};
 use headwater_client::protocol::messages::list_offsets::{
@@ -10,19 +12,18 @@ use headwater_client::protocol::messages::metadata::{MetadataResponse, MetadataR
 use headwater_client::{AdminClient, BrokerId, Destination, Uuid};
 use headwater_operations::internal::ServiceTopics;
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 /// The timestamps that stand for the two ends of a log in a request.
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 
 pub(crate) struct TopicSample {
-    id: Uuid,
+    pub(super) id: Uuid,
     pub partitions: usize,
     pub replicas: usize,
     /// Whether the brokers own it, or its name is like those of services.
     pub internal: bool,
-    /// The offsets from the start to the end of each log. Compaction and transactions leave fewer records.
-    pub records: i64,
     /// The size of the leaders' logs. It needs the permission `Describe` on the cluster.
     pub bytes: Option<i64>,
     /// Records a second.
@@ -43,6 +44,17 @@ pub(crate) struct Log {
     pub end: Option<i64>,
     pub bytes: Option<i64>,
     pub rate: Option<f64>,
+    pub(super) tail: Tail,
+}
+
+impl Log {
+    pub(super) fn offsets(&self) -> Option<Range<i64>> {
+        Some(self.start?..self.end?)
+    }
+
+    pub fn records(&self) -> Option<Counted> {
+        Some(self.tail.coverage.count(self.offsets()?).into())
+    }
 }
 
 impl TopicSample {
@@ -55,7 +67,6 @@ impl TopicSample {
             internal: topic.is_internal
                 || name.starts_with('_')
                 || of_services.kind(name).is_some(),
-            records: 0,
             bytes: None,
             rate: None,
             under_replicated: all()
@@ -76,7 +87,14 @@ impl TopicSample {
         self.logs.get(usize::try_from(partition).ok()?)
     }
 
-    fn log_mut(&mut self, partition: i32) -> Option<&mut Log> {
+    /// `None` if no leader has answered. Without some of them the sum is an estimate.
+    pub fn records(&self) -> Option<Counted> {
+        let sum = Counted::sum(self.logs.iter().filter_map(Log::records))?;
+        let lacks_some = self.logs.iter().any(|log| log.offsets().is_none());
+        Some(Counted { is_estimate: sum.is_estimate || lacks_some, ..sum })
+    }
+
+    pub(super) fn log_mut(&mut self, partition: i32) -> Option<&mut Log> {
         self.logs.get_mut(usize::try_from(partition).ok()?)
     }
 
@@ -86,7 +104,8 @@ impl TopicSample {
             return;
         }
         for (log, old) in self.logs.iter_mut().zip(&old.logs) {
-            let grown = log.end.zip(old.end).map(|(new, old)| new.saturating_sub(old).max(0));
+            let grown =
+                log.end.zip(old.end).map(|(new, old)| log.tail.coverage.count(old..new).records);
             log.rate = seconds.map_or(old.rate, |seconds| Some(grown? as f64 / seconds));
         }
         self.rate = self.logs.iter().filter_map(|log| log.rate).reduce(|sum, rate| sum + rate);
@@ -163,11 +182,9 @@ impl Logs {
             }
         }
         for (name, partition, start) in offsets(&self.starts) {
-            let Some(topic) = topics.get_mut(name) else { continue };
-            let Some(log) = topic.log_mut(partition) else { continue };
-            log.start = Some(start);
-            let end = log.end.unwrap_or(start);
-            topic.records = topic.records.saturating_add((end - start).max(0));
+            if let Some(log) = topics.get_mut(name).and_then(|topic| topic.log_mut(partition)) {
+                log.start = Some(start);
+            }
         }
         for (key, replica) in self.folders.iter().flat_map(|folder| &folder.replicas) {
             let Some(topic) = topics.get_mut(&key.topic) else { continue };

@@ -4,6 +4,7 @@
 
 mod clusters;
 mod logins;
+mod operations;
 mod permissions;
 mod services;
 mod settings;

@@ -42,9 +42,11 @@ fn cases() -> Vec<Case> {
     let setting = |owner: Value, name: &str| json!({"owner": owner, "name": name});
     let acl = json!({"principal": "User:x", "host": "*", "operation": "read", "kind": "topic", "name": "x", "is_prefix": false, "denies": false});
     let schema = || json!({"subject": "orders-value", "version": 1, "kind": "AVRO", "schema": "\"int\"", "references": [], "is_permanent": false});
+    let part = |topic: &str| json!({"topic": topic, "partitions": [], "to": "balance", "is_unclean": false});
     let draft = || json!({"config": {"name": "feed", "connector.class": "Feed"}});
     vec![
         ("about", none(), "", "", Served),
+        ("permissions.check", json!([]), "", "", Served),
         ("cluster.id", none(), "", "", Served),
         ("drain.list", none(), "", "", Served),
         ("session.logout", none(), "", "", Served),
@@ -59,6 +61,8 @@ fn cases() -> Vec<Case> {
         ("topics.readers", orders(), SEE, BOTH, Hidden("billing")),
         ("topics.create", json!({"name": "new", "settings": {}}), "WRITE topic new", "CREATE topic new", Denied),
         ("topics.grow", json!({"name": "new", "total": 2}), "WRITE topic new", "ALTER topic new", Denied),
+        ("topics.preview_empty", part("new"), OTHER, "DESCRIBE topic new", Denied),
+        ("topics.empty", part("new"), "ALTER topic new", "DELETE topic new", Denied),
         ("topics.delete", name("new"), "ALTER topic new", "DELETE topic new", Denied),
         ("settings.list", json!({"topic": "orders"}), READ, "DESCRIBE_CONFIGS topic orders", Denied),
         ("settings.list", json!({"broker": 1}), LOOK, "DESCRIBE_CONFIGS cluster", Denied),
@@ -94,6 +98,10 @@ fn cases() -> Vec<Case> {
         ("moves.list", none(), SEE, LOOK, Denied),
         ("moves.cancel", none(), LOOK, ALTER, Denied),
         ("moves.unthrottle", none(), LOOK, ALTER, Denied),
+        ("reassign.plan", part("orders"), LOOK, SCHEMA, Denied),
+        ("reassign.start", part("orders"), SCHEMA, "DESCRIBE topic orders, ALTER cluster", Denied),
+        ("leaders.plan", part("orders"), LOOK, SCHEMA, Denied),
+        ("leaders.elect", part("orders"), SCHEMA, "DESCRIBE topic orders, ALTER cluster", Denied),
         ("drain.plan", json!({"broker": 9}), SEE, LOOK, Denied),
         ("drain.start", json!({"broker": 9}), LOOK, ALTER, Denied),
         ("acls.list", none(), SEE, LOOK, Denied),
@@ -113,6 +121,7 @@ fn cases() -> Vec<Case> {
         ("schemas.delete", schema(), ALTER, "DELETE topic orders, ALTER cluster", Denied),
         ("connectors.list", none(), SEE, LOOK, Denied),
         ("connectors.describe", name("feed"), LOOK, "DESCRIBE_CONFIGS group connect-feed, DESCRIBE cluster", Denied),
+        ("connectors.offsets", name("feed"), LOOK, "DESCRIBE_CONFIGS group connect-feed, DESCRIBE cluster", Denied),
         ("connectors.control", json!({"name": "feed", "verb": "pause"}), LOOK, ALTER, Denied),
         ("connectors.plugins", none(), SEE, LOOK, Denied),
         ("connectors.form", name("Feed"), LOOK, ALTER, Denied),

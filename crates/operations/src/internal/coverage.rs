@@ -41,17 +41,6 @@ pub struct Count {
     pub is_estimate: bool,
 }
 
-impl Count {
-    /// The sum of both.
-    #[must_use]
-    pub fn plus(self, other: Count) -> Count {
-        Count {
-            records: self.records.saturating_add(other.records),
-            is_estimate: self.is_estimate || other.is_estimate,
-        }
-    }
-}
-
 /// The position of a group in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_structs, reason = "only our own crates use it")]

@@ -79,7 +79,7 @@ async fn survey(session: &Session) -> Outcome<Health> {
         ),
         (
             "query_failed",
-            "SQL queries that have failed",
+            "persistent queries that have failed",
             queries,
             "`EXPLAIN` with the query's id shows the error",
         ),

@@ -3,9 +3,11 @@
 //! People open these pages while nodes are down, so each call has a time limit and connections of its own.
 
 mod brokers;
+mod elections;
 mod health;
 mod moves;
 mod overview;
+mod reassign;
 mod recent;
 mod services;
 mod transactions;
@@ -14,6 +16,9 @@ use crate::calls::Calls;
 use crate::failure::{Failure, Outcome};
 use crate::session::Session;
 use headwater_client::AdminClient;
+use headwater_client::acl::Operation;
+use headwater_http::internal::Resource;
+use headwater_operations::Selection;
 use recent::Recent;
 use std::time::Duration;
 
@@ -32,15 +37,33 @@ pub(crate) struct Work {
 
 pub(super) fn add(calls: &mut Calls) {
     brokers::add(calls);
+    elections::add(calls);
     health::add(calls);
     moves::add(calls);
     overview::add(calls);
+    reassign::add(calls);
     transactions::add(calls);
 }
 
 /// A request that waits for a dead controller would hold up all later ones on the session's connections.
 fn own_admin(session: &Session) -> AdminClient {
     AdminClient::on(session.admin.client().with_own_connections())
+}
+
+/// Some partitions of a topic that the user may see, or all partitions of the cluster.
+async fn selection(
+    session: &Session,
+    topic: Option<&str>,
+    partitions: Vec<i32>,
+) -> Outcome<Selection> {
+    match topic {
+        Some(topic) => {
+            session.need(Operation::Describe, Resource::Topic(topic)).await?;
+            Ok(Selection::topics(vec![topic.to_owned()]).partitions(partitions))
+        }
+        None if partitions.is_empty() => Ok(Selection::default()),
+        None => Err(Failure::bad("Choose a topic for these partitions")),
+    }
 }
 
 /// Gives up after `limit`. The `peer` is the node that then counts as silent.
@@ -50,7 +73,7 @@ async fn within<T, E: Into<Failure>>(
     work: impl Future<Output = Result<T, E>>,
 ) -> Outcome<T> {
     let silent = |_| {
-        Failure::unavailable(format!("No {peer} has answered within {} seconds", limit.as_secs()))
+        Failure::unavailable(format!("No {peer} answered within {} seconds", limit.as_secs()))
             .remedy("Start the nodes that are down. `headwater cluster health` names them.")
     };
     tokio::time::timeout(limit, work).await.map_err(silent)?.map_err(Into::into)

@@ -21,16 +21,17 @@ use std::collections::BTreeMap;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
 use ts_rs::TS;
 
 /// The moves that the page gets. The sums count all.
 const ROWS_MAX: usize = 2_000;
-const DRAINS_MAX: usize = 16;
+/// The drains and reassignments that the console follows at once.
+const FOLLOWED_MAX: usize = 16;
 /// How long a drain waits for a cluster that has stopped answering.
-const PATIENCE: Duration = Duration::from_secs(60 * 60);
+pub(super) const PATIENCE: Duration = Duration::from_secs(60 * 60);
 
-static PLACES: Semaphore = Semaphore::const_new(DRAINS_MAX);
+static PLACES: Semaphore = Semaphore::const_new(FOLLOWED_MAX);
 
 /// The newest drain of each broker that a session has begun. The value is `None` until its moves have begun.
 #[derive(Default)]
@@ -44,7 +45,7 @@ struct DrainWanted {
 }
 
 #[derive(Default, Serialize, TS)]
-struct Moves {
+pub(super) struct Moves {
     rows: Vec<Move>,
     count: usize,
     bytes_left: u64,
@@ -83,13 +84,20 @@ pub(super) fn add(calls: &mut Calls) {
     calls.read("drain.list", drains);
 }
 
+/// The permit to follow one more drain or reassignment.
+pub(super) fn place() -> Outcome<SemaphorePermit<'static>> {
+    PLACES.try_acquire().map_err(|_| {
+        Failure::unavailable(format!("{FOLLOWED_MAX} drains and reassignments are running already"))
+    })
+}
+
 /// The bytes that all planned or running moves must still copy.
 fn size(report: &Report) -> u64 {
     report.partitions.iter().filter_map(|row| row.bytes_left).fold(0, u64::saturating_add)
 }
 
 /// The rows have only the topics that the user may see.
-fn moves(report: Report, permissions: &Permissions) -> Moves {
+pub(super) fn moves(report: Report, permissions: &Permissions) -> Moves {
     let (count, bytes_left) = (report.partitions.len(), size(&report));
     let rows = report.partitions.into_iter();
     let rows = rows.filter(|row| permissions.allows(Describe, Resource::Topic(&row.topic)));
@@ -153,7 +161,7 @@ async fn unthrottle(session: Arc<Session>, _: Nothing) -> Outcome<()> {
     let any = admin.list_partition_reassignments(Default::default());
     if !within(ANSWER_TIME_MAX, "active controller", any).await?.is_empty() {
         return Err(Failure::bad("Partitions are moving, and they may need the throttle")
-            .remedy("Wait for their end, or cancel the moves."));
+            .remedy("Wait until the reassignments finish, or cancel them."));
     }
     plan.execute(&admin).await?;
     until_shown(|| async { throttle::describe(&admin).await.map(|it| it.configs.is_empty()) })
@@ -186,14 +194,13 @@ async fn start(session: Arc<Session>, wanted: DrainWanted) -> Outcome<Drain> {
     if let Some(rate) = wanted.throttle_kib {
         plan = plan.throttled(i64::from(rate.get()) << 10);
     }
-    let full = |_| Failure::unavailable(format!("The console follows {DRAINS_MAX} drains already"));
-    let place = PLACES.try_acquire().map_err(full)?;
+    let place = place()?;
     let (sender, mut receiver) = watch::channel(None);
     {
         let mut drains = session.cluster.drains.0.lock();
         // The task drops its sender when it ends.
         if drains.get(&broker).is_some_and(|drain| drain.has_changed().is_ok()) {
-            return Err(Failure::bad(format!("The drain of broker {broker} still runs")));
+            return Err(Failure::bad(format!("The drain of broker {broker} is still running")));
         }
         drains.insert(broker, receiver.clone());
     }
@@ -202,7 +209,7 @@ async fn start(session: Arc<Session>, wanted: DrainWanted) -> Outcome<Drain> {
         drop(place);
     });
     let first = receiver.wait_for(Option::is_some).await.ok().and_then(|drain| drain.clone());
-    let first = first.ok_or_else(|| Failure::unavailable("The console stops"))?;
+    let first = first.ok_or_else(|| Failure::unavailable("The console is stopping"))?;
     first.failure.clone().map_or(Ok(first), Err)
 }
 
@@ -223,7 +230,7 @@ async fn follow(admin: &AdminClient, plan: Plan, broker: i32, told: watch::Sende
     match plan.execute(admin, progress).await {
         Ok(report) => note(&mut drain, &report),
         Err(error) => {
-            tracing::warn!(broker, %error, "a drain has failed; `headwater cluster health` names a throttle that is left");
+            tracing::warn!(broker, %error, "drain failed; `headwater cluster health` shows whether a throttle remains");
             drain.failure = Some(error.into());
         }
     }

@@ -2,26 +2,27 @@
 
 use crate::calls::{Calls, Nothing};
 use crate::failure::Outcome;
-use crate::history;
+use crate::history::{self, Counted, Lag};
 use crate::session::Session;
 use serde::Serialize;
+use std::cmp::Reverse;
 use std::sync::Arc;
 use ts_rs::TS;
 
 const RANKED_MAX: usize = 5;
 
-/// Only the size counts the internal topics.
+/// No figure counts the internal topics.
 #[derive(Serialize, TS)]
 struct Overview {
     topics: usize,
     partitions: usize,
     groups: usize,
-    records: i64,
+    records: Option<Counted>,
     bytes: Option<i64>,
     /// Topics by records a second.
     busiest: Vec<Ranked>,
     /// Groups by lag.
-    behind: Vec<Ranked>,
+    behind: Vec<Lagging>,
     /// A sentence for each broker whose numbers are missing.
     gaps: Vec<String>,
 }
@@ -32,6 +33,12 @@ struct Ranked {
     value: Option<f64>,
 }
 
+#[derive(Serialize, TS)]
+struct Lagging {
+    name: String,
+    lag: Lag,
+}
+
 pub(super) fn add(calls: &mut Calls) {
     calls.read("cluster.overview", overview);
 }
@@ -39,15 +46,19 @@ pub(super) fn add(calls: &mut Calls) {
 async fn overview(session: Arc<Session>, _: Nothing) -> Outcome<Overview> {
     let sample = history::latest(&session).await?;
     let own = || sample.topics.iter().filter(|(_, topic)| !topic.internal);
-    let lags = sample.groups.iter().filter_map(|(name, it)| Some((name, Some(it.lag? as f64))));
+    let lags = sample.groups.iter().map(|(name, group)| (name, group.lag));
+    let mut lags: Vec<_> =
+        lags.filter(|it| it.1.records.is_some() || it.1.out_of_range > 0).collect();
+    lags.sort_by_key(|(_, lag)| Reverse((lag.value().unwrap_or(0), lag.out_of_range)));
+    let behind = lags.into_iter().take(RANKED_MAX);
     Ok(Overview {
         topics: own().count(),
         partitions: own().map(|(_, topic)| topic.partitions).sum(),
         groups: sample.groups.len(),
-        records: own().map(|(_, topic)| topic.records).fold(0, i64::saturating_add),
-        bytes: sample.topics.values().filter_map(|topic| topic.bytes).reduce(i64::saturating_add),
+        records: Counted::sum(own().filter_map(|(_, topic)| topic.records())),
+        bytes: own().filter_map(|(_, topic)| topic.bytes).reduce(i64::saturating_add),
         busiest: highest(own().map(|(name, topic)| (name, topic.rate)).collect()),
-        behind: highest(lags.collect()),
+        behind: behind.map(|(name, lag)| Lagging { name: name.clone(), lag }).collect(),
         gaps: sample.gaps.clone(),
     })
 }

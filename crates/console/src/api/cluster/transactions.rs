@@ -59,7 +59,7 @@ fn answer<T>(
         match permissions.allows(Describe, Resource::Cluster) {
             true => Failure::from(error),
             // The error may name a topic or a transactional id that the user may not see.
-            false => Failure::unavailable("A broker has not answered for all transactions"),
+            false => Failure::unavailable("A broker did not report all transactions"),
         }
     });
     Transactions { rows: rows.collect(), gap }

@@ -44,6 +44,8 @@ pub(super) struct ConnectorSetting {
     #[serde(alias = "type")]
     pub kind: String,
     required: bool,
+    /// `HIGH`, `MEDIUM` or `LOW`.
+    importance: Option<String>,
     default_value: Option<String>,
     documentation: Option<String>,
     group: Option<String>,
@@ -121,7 +123,7 @@ async fn save(request: Arc<Request>, mut draft: ConnectorDraft) -> Outcome<Conne
     };
     match change(connect, method, &path, Some(&body)).await {
         Ok(()) => Ok(checked),
-        Err(failure) => Err(scrubbed(failure, &Secrets::of(connect, &config).await)),
+        Err(failure) => Err(Secrets::of(connect, &config).await.scrubbed(failure)),
     }
 }
 
@@ -149,16 +151,11 @@ async fn complete(connect: &Link, draft: &mut ConnectorDraft) -> Outcome<Connect
         return Ok(ConnectorCheck { errors, ..ConnectorCheck::default() });
     }
     let secrets = Secrets::of(connect, &draft.config).await;
-    let mut checked =
-        validate(connect, &draft.config).await.map_err(|it| scrubbed(it, &secrets))?;
+    let mut checked = validate(connect, &draft.config).await.map_err(|it| secrets.scrubbed(it))?;
     for text in checked.errors.values_mut().chain(&mut checked.warnings) {
         *text = secrets.scrub(text);
     }
     Ok(checked)
-}
-
-fn scrubbed(failure: Failure, secrets: &Secrets) -> Failure {
-    Failure { message: secrets.scrub(&failure.message), ..failure }
 }
 
 async fn validate(connect: &Link, config: &Config) -> Outcome<ConnectorCheck> {
@@ -180,9 +177,8 @@ async fn validate(connect: &Link, config: &Config) -> Outcome<ConnectorCheck> {
         #[serde(default)]
         warnings: Vec<String>,
     }
-    let class = config
-        .get("connector.class")
-        .ok_or_else(|| Failure::bad("The settings lack connector.class"))?;
+    let class =
+        config.get("connector.class").ok_or_else(|| Failure::bad("connector.class is missing"))?;
     let path = format!("/connector-plugins/{}/config/validate", segment(class.trim())?);
     let Answer { configs, warnings } = connect.call("PUT", &path, Some(&json!(config))).await?;
     let mut checked = ConnectorCheck { warnings, ..ConnectorCheck::default() };

@@ -1,6 +1,7 @@
 //! The connectors of a Connect cluster, through its REST API. Each setting passes `secrets` on its way to a page.
 
 mod form;
+mod progress;
 pub(super) mod secrets;
 
 use crate::calls::{Calls, Named, Nothing};
@@ -10,6 +11,7 @@ use crate::session::Session;
 use axum::http::StatusCode;
 use futures_util::{StreamExt, stream};
 use headwater_client::acl::Operation;
+use progress::TaskDetails;
 use secrets::Secrets;
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
@@ -32,6 +34,7 @@ pub(super) fn add(calls: &mut Calls) {
     calls.read("connectors.describe", describe);
     calls.change("connectors.control", control);
     form::add(calls);
+    progress::add(calls);
 }
 
 /// A connector or one of its tasks.
@@ -44,15 +47,6 @@ struct ConnectorPart {
     worker_id: Option<String>,
     trace: Option<String>,
     details: TaskDetails,
-}
-
-/// Only Headwater's worker tells these. Its tasks retry errors that may pass, and keep the state `RUNNING`.
-#[derive(Default, Deserialize, Serialize, TS)]
-#[serde(default)]
-struct TaskDetails {
-    restarting: bool,
-    last_error: Option<String>,
-    last_error_time_ms: Option<u64>,
 }
 
 #[derive(Default, Deserialize)]
@@ -88,11 +82,23 @@ impl Info {
     }
 }
 
+impl ConnectorPart {
+    fn retries(&self) -> bool {
+        self.state == "RUNNING" && self.details.restarting
+    }
+}
+
 impl Status {
-    /// The connector's state, or `FAILED` if a task has failed.
+    /// The connector's state, unless a task has failed or retries.
     fn state(&self) -> &str {
-        let has_failed = self.tasks.iter().any(|task| task.state == "FAILED");
-        if has_failed { "FAILED" } else { &self.connector.state }
+        if self.tasks.iter().any(|task| task.state == "FAILED") {
+            "FAILED"
+        } else if self.connector.state == "RUNNING" && self.tasks.iter().any(ConnectorPart::retries)
+        {
+            "RETRYING"
+        } else {
+            &self.connector.state
+        }
     }
 }
 
@@ -121,7 +127,7 @@ async fn list(session: Arc<Session>, _: Nothing) -> Outcome<Vec<ConnectorRow>> {
         state: status.connector.state,
         tasks: status.tasks.len(),
         failed_tasks: status.tasks.iter().filter(|task| task.state == "FAILED").count(),
-        retrying_tasks: status.tasks.iter().filter(|task| task.details.restarting).count(),
+        retrying_tasks: status.tasks.iter().filter(|task| task.retries()).count(),
     };
     Ok(all(connect).await?.into_iter().map(row).collect())
 }
@@ -139,7 +145,7 @@ pub(super) async fn failed(session: &Session) -> Outcome<Vec<String>> {
 pub(super) struct ConnectorLinks {
     pub name: String,
     pub is_source: bool,
-    /// The connector's state, or `FAILED` if a task has failed.
+    /// The connector's state, or `FAILED` or `RETRYING` for such a task.
     pub state: String,
     pub topics: Vec<String>,
     /// The consumer group of a sink.
@@ -205,9 +211,8 @@ async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<Conne
     let config = info.settings();
     let secrets = Secrets::of(connect, &config).await;
     for part in tasks.iter_mut().chain([&mut connector]) {
-        for text in part.trace.iter_mut().chain(&mut part.details.last_error) {
-            *text = secrets.scrub(text);
-        }
+        part.trace = part.trace.as_ref().map(|text| secrets.scrub(text));
+        part.details.scrub(&secrets);
     }
     let (topics, group) = (topics(connect, &name, &info).await, group(&name, &info));
     Ok(ConnectorDetails {
@@ -225,6 +230,8 @@ async fn describe(session: Arc<Session>, Named { name }: Named) -> Outcome<Conne
 enum ConnectorVerb {
     Pause,
     Resume,
+    Stop,
+    ResetOffsets,
     Restart,
     RestartFailed,
     RestartTask(u32),
@@ -242,12 +249,22 @@ async fn control(session: Arc<Session>, input: ConnectorControl) -> Outcome<()> 
     let (method, rest) = match input.verb {
         ConnectorVerb::Pause => ("PUT", "/pause"),
         ConnectorVerb::Resume => ("PUT", "/resume"),
+        ConnectorVerb::Stop => ("PUT", "/stop"),
+        ConnectorVerb::ResetOffsets => ("DELETE", "/offsets"),
         ConnectorVerb::Restart => ("POST", "/restart?includeTasks=true"),
         ConnectorVerb::RestartFailed => ("POST", "/restart?includeTasks=true&onlyFailed=true"),
         ConnectorVerb::RestartTask(task) => ("POST", &*format!("/tasks/{task}/restart")),
         ConnectorVerb::Delete => ("DELETE", ""),
     };
-    change(connect, method, &format!("{}{rest}", path(&input.name)?), None).await
+    let path = path(&input.name)?;
+    match change(connect, method, &format!("{path}{rest}"), None).await {
+        // The plugin takes part in a reset, and its error may quote a secret.
+        Err(failure) if rest == "/offsets" => {
+            let config = ask::<Info>(connect, "GET", &path, None).await?.settings();
+            Err(Secrets::of(connect, &config).await.scrubbed(failure))
+        }
+        outcome => outcome,
+    }
 }
 
 /// Makes a change. It drops the answer, because that may hold secrets.

@@ -4,6 +4,7 @@
 
 use super::Config;
 use super::form::definitions;
+use crate::failure::Failure;
 use crate::services::Link;
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -85,6 +86,10 @@ impl Secrets {
             self.hidden.iter().filter(|it| it.len() >= SCRUBBED_BYTES_MIN).collect();
         hidden.sort_by_key(|secret| std::cmp::Reverse(secret.len()));
         hidden.into_iter().fold(text.to_owned(), |text, secret| text.replace(secret, MASK))
+    }
+
+    pub fn scrubbed(&self, failure: Failure) -> Failure {
+        Failure { message: self.scrub(&failure.message), ..failure }
     }
 
     /// Hides the logins in a URL or a connection string. In doubt it hides too much.
@@ -225,7 +230,7 @@ pub(super) async fn restore(
     let refusal = |(name, mask): (String, String)| {
         let is_kept = [&shown, &shown_afterwards].iter().all(|it| it.get(&name) == Some(&mask));
         let reason = match &moved {
-            _ if !is_kept => format!("Type the secret in place of {MASK}."),
+            _ if !is_kept => format!("Type the secret instead of {MASK}."),
             Some(moved) => format!("Type the secret again, because {moved} has changed."),
             None => return None,
         };

@@ -83,7 +83,7 @@ impl AclEntry {
             Ok(host) => Ok(acl.at_host(host)),
             Err(_) if self.host == WILDCARD => Ok(acl),
             Err(_) => Err(Failure::bad(
-                "The host must be an IP address, because brokers compare no names",
+                "The host must be an IP address, because brokers do not compare host names",
             )),
         }
     }
@@ -116,7 +116,7 @@ async fn remove(session: Arc<Session>, entry: AclEntry) -> Outcome<()> {
     let acl = entry.acl()?;
     let removed = session.admin.delete_acls(vec![AclFilter::from(&acl)]).await.pop().transpose()?;
     if removed.is_none_or(|acls| acls.is_empty()) {
-        return Err(Failure::missing(format!("No ACL says {acl}")));
+        return Err(Failure::missing(format!("There is no such ACL: {acl}")));
     }
     settle(&session, &acl, false).await;
     Ok(())

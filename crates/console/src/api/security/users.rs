@@ -46,7 +46,7 @@ async fn set(session: Arc<Session>, NewPassword { name, password }: NewPassword)
     let is_line = password == password.trim() && !password.contains(char::is_control);
     if !is_line || !(1..=PASSWORD_BYTES_MAX).contains(&password.len()) {
         let rule = format!(
-            "A password is one line of 1 to {PASSWORD_BYTES_MAX} bytes, with no blank at its ends"
+            "A password is one line of 1 to {PASSWORD_BYTES_MAX} bytes, without leading or trailing spaces"
         );
         return Err(Failure::bad(rule));
     }

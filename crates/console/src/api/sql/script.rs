@@ -68,7 +68,7 @@ fn parse(script: &str, types: Types) -> Result<Vec<Step>, SqlError> {
             Ok(Statement::RunScript(_)) => {
                 return Err(SqlError::at(
                     piece.start,
-                    "The console reads no files. Paste the script's statements.",
+                    "The console cannot read files. Paste the script's statements.",
                 ));
             }
             _ => {}

@@ -1,0 +1,64 @@
+//! Numbers of records as pages get them: each tells whether it is an estimate.
+
+use crate::calls::Long;
+use headwater_operations::groups::lag::Partition;
+use headwater_operations::internal;
+use serde::Serialize;
+use ts_rs::TS;
+
+#[derive(Clone, Copy, Serialize, TS)]
+pub(crate) struct Counted {
+    pub value: Long,
+    /// Whether it counts offsets, so that it may include markers, and aborted or compacted records.
+    pub is_estimate: bool,
+}
+
+/// The lag of a group in some partitions.
+#[derive(Clone, Copy, Default, Serialize, TS)]
+pub(crate) struct Lag {
+    /// `None` if it is known in no partition.
+    pub records: Option<Counted>,
+    /// The number of committed offsets that lie before the start of their log or behind its end.
+    pub out_of_range: usize,
+}
+
+impl Counted {
+    pub fn sum(all: impl IntoIterator<Item = Counted>) -> Option<Counted> {
+        all.into_iter().reduce(|sum, one| Counted {
+            value: Long(sum.value.0.saturating_add(one.value.0)),
+            is_estimate: sum.is_estimate || one.is_estimate,
+        })
+    }
+}
+
+impl From<internal::Count> for Counted {
+    fn from(count: internal::Count) -> Counted {
+        Counted { value: Long(count.records), is_estimate: count.is_estimate }
+    }
+}
+
+impl Lag {
+    pub fn sum(all: impl IntoIterator<Item = Lag>) -> Lag {
+        all.into_iter().fold(Lag::default(), |sum, one| Lag {
+            records: Counted::sum(sum.records.into_iter().chain(one.records)),
+            out_of_range: sum.out_of_range + one.out_of_range,
+        })
+    }
+
+    pub fn value(&self) -> Option<i64> {
+        self.records.map(|it| it.value.0)
+    }
+}
+
+impl From<internal::Lag> for Lag {
+    fn from(lag: internal::Lag) -> Lag {
+        Lag { records: lag.count.map(Counted::from), out_of_range: lag.is_out_of_range.into() }
+    }
+}
+
+impl From<&Partition> for Lag {
+    fn from(row: &Partition) -> Lag {
+        let counted = |lag| Counted { value: Long(lag), is_estimate: row.lag_is_estimate };
+        Lag { records: row.lag.map(counted), out_of_range: row.out_of_range.into() }
+    }
+}
