@@ -177,7 +177,7 @@ impl Session {
     fn link(&self, kind: Kind) -> Outcome<&UserLink> {
         self.links.get(kind as usize).and_then(Option::as_ref).ok_or_else(|| {
             let cluster = self.config.name.as_ref().map(|name| format!("clusters.{name}."));
-            Failure::missing(format!("{} is not set up", kind.title())).remedy(format!(
+            Failure::missing(format!("{} is not configured", kind.title())).remedy(format!(
                 "Start the console with --set {}{}url=http://HOST:PORT.",
                 cluster.unwrap_or_default(),
                 kind.prefix()

@@ -17,7 +17,7 @@ export class Failed extends Error {
 export const failed = (error: unknown): Failed =>
   error instanceof Failed ? error : new Failed(error instanceof Error ? error.message : String(error));
 
-const away = (): Failed => new Failed("The console's server does not answer.", "Check that it still runs.");
+const away = (): Failed => new Failed("The console's server does not answer.", "Check that it is still running.");
 
 async function post(name: string, input: unknown, signal?: AbortSignal): Promise<Response> {
   const headers = { "content-type": "application/json" };
@@ -60,7 +60,7 @@ export async function* stream<N extends keyof Streams>(
         yield line.item;
       }
     }
-    throw new Failed("The answer was cut off.", "Check that the console still runs, and try again.");
+    throw new Failed("The answer was cut off.", "Check that the console is still running, and try again.");
   } catch (error) {
     if (!signal.aborted) throw error;
   }

@@ -83,7 +83,7 @@ function Frame({ about }: { about: About }): JSX.Element {
 function Content({ name, path }: { name: string; path: string[] }): JSX.Element {
   const [error, retry] = useErrorBoundary();
   const section = SECTIONS.flat().find((it) => it.name === name);
-  if (error) return <Problem error={new Failed(`This page has failed: ${error}`, "Please report this fault.")} retry={retry} />;
+  if (error) return <Problem error={new Failed(`This page failed: ${error}`, "Please report this bug.")} retry={retry} />;
   if (section) return <section.View path={path} />;
   return (
     <Page title="Not found">

@@ -17,6 +17,8 @@ export const onCluster = (operation: Operation): Need => ({ operation, resource:
 const NEEDS_MAX = 200;
 /** A changed ACL shows after this time. */
 const CHECK_EVERY_MS = 10_000;
+/** A name that the user types is checked after this pause, because a broker logs each name that it denies. */
+const TYPING_MS = 400;
 
 /** The next call. All buttons that ask at the same moment share it. */
 let batch: { needs: Map<string, Need>; reasons: Promise<Map<string, string | null>> } | undefined;
@@ -50,11 +52,12 @@ export function useDenial(needs: Need | Need[] = []): string | null {
       const reason = (await Promise.all(all.map(check))).find(Boolean) ?? null;
       if (isCurrent) setState({ key, reason });
     };
-    void ask();
+    const timer = window.setTimeout(ask, state ? TYPING_MS : 0);
     addEventListener("reload", ask);
     addEventListener("check-permissions", ask);
     return () => {
       isCurrent = false;
+      clearTimeout(timer);
       removeEventListener("reload", ask);
       removeEventListener("check-permissions", ask);
     };

@@ -25,7 +25,7 @@ export const SECTIONS: Section[][] = [
   ],
   [
     { name: "topics", title: "Topics", View: Topics },
-    { name: "groups", title: "Groups", View: Groups },
+    { name: "groups", title: "Consumer groups", View: Groups },
     { name: "transactions", title: "Transactions", View: Transactions },
   ],
   [

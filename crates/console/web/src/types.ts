@@ -70,6 +70,12 @@ export type ConnectorForm = { settings: Array<ConnectorSetting>,
  */
 secret_words: Array<string>, };
 
+export type ConnectorOffset = {
+/**
+ * Both are JSON as text, because JavaScript would round their numbers.
+ */
+partition: string, offset: string, };
+
 export type ConnectorPart = {
 /**
  * `None` for the connector itself.
@@ -84,9 +90,19 @@ export type ConnectorRow = { name: string,
  */
 kind: string | null, class: string | null, state: string, tasks: number, failed_tasks: number, retrying_tasks: number, };
 
-export type ConnectorSetting = { name: string, kind: string, required: boolean, default_value: string | null, documentation: string | null, group: string | null, recommended: Array<string>, };
+export type ConnectorSetting = { name: string, kind: string, required: boolean,
+/**
+ * `HIGH`, `MEDIUM` or `LOW`.
+ */
+importance: string | null, default_value: string | null, documentation: string | null, group: string | null, recommended: Array<string>, };
 
-export type ConnectorVerb = "pause" | "resume" | "restart" | "restart_failed" | { "restart_task": number } | "delete";
+export type ConnectorVerb = "pause" | "resume" | "stop" | "reset_offsets" | "restart" | "restart_failed" | { "restart_task": number } | "delete";
+
+export type Counted = { value: Long,
+/**
+ * Whether it counts offsets, so that it may include markers, and aborted or compacted records.
+ */
+is_estimate: boolean, };
 
 export type Credentials = { user: string, password: string, };
 
@@ -97,6 +113,48 @@ export type DrainWanted = { broker: number,
  * The KiB a second that each broker may copy.
  */
 throttle_kib: number | null, };
+
+export type Election = { topic: string, partition: number, leader: number | null,
+/**
+ * The brokers that can win.
+ */
+candidates: Array<number>, };
+
+export type ElectionWanted = {
+/**
+ * `None` means all topics. An unclean election needs one.
+ */
+topic: string | null,
+/**
+ * An empty list means all.
+ */
+partitions: Array<number>, is_unclean: boolean, };
+
+export type Elections = { rows: Array<Election>,
+/**
+ * The partitions that need an election.
+ */
+needed: number,
+/**
+ * Those of them that can get, or have got, their new leader.
+ */
+possible: number,
+/**
+ * The reason why the first of the others cannot.
+ */
+failure: Failure | null, };
+
+export type EmptyRow = { partition: number, start: Long,
+/**
+ * The first offset afterwards.
+ */
+end: Long, };
+
+export type EmptyWanted = { topic: string,
+/**
+ * An empty list means all.
+ */
+partitions: Array<number>, };
 
 export type Failure = { message: string,
 /**
@@ -128,7 +186,7 @@ export type FlowNode = { kind: FlowKind, name: string, state: string | null,
 /**
  * Records a second.
  */
-rate: number | null, lag: number | null,
+rate: number | null, lag: Lag,
 /**
  * The SQL table that a topic holds.
  */
@@ -142,7 +200,7 @@ search: string, };
 
 export type GroupAndTopic = { group: string, topic: string, };
 
-export type GroupDetails = { kind: string, state: string, assignor: string | null, coordinator: number | null, lag: Long | null, rate: number | null, past_lag: Array<Point>, topics: Array<GroupTopic>, offsets: Array<GroupOffset>, members: Array<GroupMemberRow>, gaps: Array<string>, };
+export type GroupDetails = { kind: string, state: string, assignor: string | null, coordinator: number | null, lag: Lag, rate: number | null, past_lag: Array<Point>, topics: Array<GroupTopic>, offsets: Array<GroupOffset>, members: Array<GroupMemberRow>, gaps: Array<string>, };
 
 export type GroupList = { groups: Array<GroupRow>, gaps: Array<string>, };
 
@@ -152,11 +210,11 @@ export type GroupMemberRow = { id: string, instance_id: string | null, client_id
  */
 assignment: { [key in string]: Array<number> }, };
 
-export type GroupOffset = { topic: string, partition: number, committed: Long | null, end: Long | null, lag: Long | null, client_id: string | null, host: string | null, };
+export type GroupOffset = { topic: string, partition: number, committed: Long | null, start: Long | null, end: Long | null, lag: Lag, client_id: string | null, host: string | null, };
 
-export type GroupRow = { name: string, kind: string, state: string, members: number, topics: Array<string>, lag: Long | null, rate: number | null, };
+export type GroupRow = { name: string, kind: string, state: string, members: number, topics: Array<string>, lag: Lag, rate: number | null, };
 
-export type GroupTopic = { topic: string, partitions: number, lag: Long | null,
+export type GroupTopic = { topic: string, partitions: number, lag: Lag,
 /**
  * Records a second.
  */
@@ -165,6 +223,18 @@ written: number | null, read: number | null, };
 export type HangingTransaction = { topic: string, partition: number, producer: Long, id: string | null, start_offset: Long | null, silent_ms: number, blocked_offsets: number | null, };
 
 export type Health = { is_ok: boolean, findings: Array<Finding>, };
+
+export type Lag = {
+/**
+ * `None` if it is known in no partition.
+ */
+records: Counted | null,
+/**
+ * The number of committed offsets that lie before the start of their log or behind its end.
+ */
+out_of_range: number, };
+
+export type Lagging = { name: string, lag: Lag, };
 
 export type LogFolder = { path: string, replicas: number | null, replica_bytes: number | null, total_bytes: number | null, usable_bytes: number | null, error: string | null, };
 
@@ -188,7 +258,7 @@ export type Named = { name: string, };
 
 export type Need = { operation: NeededOperation, resource: NeededResource,
 /**
- * The cluster has none.
+ * It is empty for the cluster, the whole registry, and a connector that has no name yet.
  */
 name: string, };
 
@@ -224,7 +294,7 @@ export type OpenTransaction = { id: string, state: string, producer: Long, coord
  */
 partitions: Array<string>, };
 
-export type Overview = { topics: number, partitions: number, groups: number, records: number, bytes: number | null,
+export type Overview = { topics: number, partitions: number, groups: number, records: Counted | null, bytes: number | null,
 /**
  * Topics by records a second.
  */
@@ -232,7 +302,7 @@ busiest: Array<Ranked>,
 /**
  * Groups by lag.
  */
-behind: Array<Ranked>,
+behind: Array<Lagging>,
 /**
  * A sentence for each broker whose numbers are missing.
  */
@@ -297,6 +367,22 @@ export type QuotaChange = { quota: Quota,
 was: { [key in string]: number | null }, };
 
 export type Ranked = { name: string, value: number | null, };
+
+export type Reassignment = {
+/**
+ * `None` means all topics, which can only be balanced.
+ */
+topic: string | null,
+/**
+ * An empty list means all.
+ */
+partitions: Array<number>, to: ReassignmentTarget,
+/**
+ * The KiB a second that each broker may copy.
+ */
+throttle_kib: number | null, };
+
+export type ReassignmentTarget = "balance" | { "replication_factor": number } | { "brokers": Array<number> };
 
 export type RecordFilter = { "text": string } | { "sql": string };
 
@@ -443,7 +529,7 @@ export type ResetRow = { topic: string, partition: number, current: Long | null,
 /**
  * The lag after the reset.
  */
-lag: Long | null, };
+lag: Counted | null, };
 
 export type ResetTarget = "earliest" | "latest" | { "time": number } | { "offset": Long } | { "shift": Long };
 
@@ -553,7 +639,11 @@ export type SqlWords = { keywords: Array<string>, functions: Array<string>, };
 
 export type SubjectForTopic = { topic: string, subject: string, };
 
-export type TaskDetails = { restarting: boolean, last_error: string | null, last_error_time_ms: number | null, };
+export type TaskDetails = { restarting: boolean, last_error: string | null, last_error_time_ms: number | null,
+/**
+ * All others, such as `records`, `lag`, `snapshot` and `slot_bytes`.
+ */
+facts: Record<string, unknown>, };
 
 export type TopicGrowth = { name: string,
 /**
@@ -569,11 +659,11 @@ is_outline: boolean, gaps: Array<string>, };
 
 export type TopicPartitionList = { partitions: Array<TopicPartitionRow>, rate: Array<Point>, gaps: Array<string>, };
 
-export type TopicPartitionRow = { partition: number, leader: number | null, replicas: Array<number>, in_sync: Array<number>, start: Long | null, end: Long | null, bytes: number | null, rate: number | null, };
+export type TopicPartitionRow = { partition: number, leader: number | null, replicas: Array<number>, in_sync: Array<number>, start: Long | null, end: Long | null, records: Counted | null, bytes: number | null, rate: number | null, };
 
-export type TopicReader = { group: string, kind: string, state: string, members: number, lag: Long | null, rate: number | null, };
+export type TopicReader = { group: string, kind: string, state: string, members: number, lag: Lag, rate: number | null, };
 
-export type TopicRow = { name: string, is_internal: boolean, partitions: number, replicas: number, records: Long | null, bytes: number | null, rate: number | null, under_replicated: number, offline: number, };
+export type TopicRow = { name: string, is_internal: boolean, partitions: number, replicas: number, records: Counted | null, bytes: number | null, rate: number | null, under_replicated: number, offline: number, };
 
 export type TopicToCreate = { name: string,
 /**
@@ -595,15 +685,18 @@ export type Changes = {
   "topics.create": { input: TopicToCreate; output: null };
   "topics.grow": { input: TopicGrowth; output: null };
   "topics.delete": { input: Named; output: null };
+  "topics.empty": { input: EmptyWanted; output: Array<EmptyRow> };
   "settings.alter": { input: SettingChange; output: null };
   "groups.delete": { input: Named; output: null };
   "groups.delete_offsets": { input: GroupAndTopic; output: null };
   "records/produce": { input: NewRecord; output: ProducedRecord };
   "records/resend": { input: Resend; output: Resent };
   "groups.reset": { input: OffsetReset; output: Array<ResetRow> };
+  "leaders.elect": { input: ElectionWanted; output: Elections };
   "moves.cancel": { input: Nothing; output: number };
   "moves.unthrottle": { input: Nothing; output: null };
   "drain.start": { input: DrainWanted; output: Drain };
+  "reassign.start": { input: Reassignment; output: number };
   "acls.add": { input: Array<AclEntry>; output: null };
   "acls.remove": { input: AclEntry; output: null };
   "quotas.set": { input: QuotaChange; output: null };
@@ -626,6 +719,7 @@ export type Reads = {
   "topics.describe": { input: Named; output: TopicRow };
   "topics.partitions": { input: Named; output: TopicPartitionList };
   "topics.readers": { input: Named; output: Array<TopicReader> };
+  "topics.preview_empty": { input: EmptyWanted; output: Array<EmptyRow> };
   "settings.list": { input: SettingsOwner; output: Array<SettingRow> };
   "groups.list": { input: Nothing; output: GroupList };
   "groups.describe": { input: Named; output: GroupDetails };
@@ -637,12 +731,14 @@ export type Reads = {
   "groups.preview_reset": { input: OffsetReset; output: Array<ResetRow> };
   "brokers.list": { input: BrokersWanted; output: Array<BrokerRow> };
   "brokers.quorum": { input: Nothing; output: Quorum };
+  "leaders.plan": { input: ElectionWanted; output: Elections };
   "cluster.id": { input: Nothing; output: string | null };
   "cluster.health": { input: Nothing; output: Health };
   "moves.list": { input: Nothing; output: Moves };
   "drain.plan": { input: DrainWanted; output: Moves };
   "drain.list": { input: Nothing; output: Array<Drain> };
   "cluster.overview": { input: Nothing; output: Overview };
+  "reassign.plan": { input: Reassignment; output: Moves };
   "transactions.open": { input: Nothing; output: Transactions<OpenTransaction> };
   "transactions.hanging": { input: Nothing; output: Transactions<HangingTransaction> };
   "acls.list": { input: Nothing; output: Acls };
@@ -656,6 +752,7 @@ export type Reads = {
   "connectors.describe": { input: Named; output: ConnectorDetails };
   "connectors.plugins": { input: Nothing; output: Array<ConnectorPlugin> };
   "connectors.form": { input: Named; output: ConnectorForm };
+  "connectors.offsets": { input: Named; output: Array<ConnectorOffset> };
   "sql.catalogue": { input: Nothing; output: SqlCatalogue };
   "sql.words": { input: Nothing; output: SqlWords };
 };

@@ -1,6 +1,6 @@
 // The overview, the brokers and the transactions.
 import type { Locator, Page } from "@playwright/test";
-import { test as base, commandOf, createTopic, expect, inspect, logIn, open } from "./fixtures";
+import { test as base, commandOf, createTopic, expect, expectDenied, inspect, logIn, open } from "./fixtures";
 import { type Nodes, hang, startNodes } from "./nodes";
 import { startConsole } from "./platform";
 
@@ -35,7 +35,7 @@ test("the overview shows the demo at work", async ({ page, demo }) => {
   await expect(health(page)).toContainText("The cluster is healthy.");
   await expect(card(page, "Busiest topics").getByRole("listitem").first()).toContainText(/[1-9][\d.]*K?\/s/);
   await expect(card(page, "Records written").getByRole("img")).toBeVisible();
-  await expect(card(page, "Lag of all groups").getByRole("img")).toBeVisible();
+  await expect(card(page, "Total consumer lag").getByRole("img")).toBeVisible();
   await expect(card(page, "Brokers")).toContainText(/\d+% used/);
   await inspect(page, "overview");
   await card(page, "Busiest topics").getByRole("listitem").first().getByRole("link").click();
@@ -49,7 +49,7 @@ test("a single broker shows its quorum, disk and settings, and cannot be drained
   await page.getByRole("link", { name: "All brokers" }).click();
   await expect(rows(page, "brokers")).toHaveText([/active/]);
   await expect(rows(page, "members").first()).toContainText("leader");
-  await expect(rows(page, "folders")).toHaveText([/\d+% used/]);
+  await expect(rows(page, "log directories")).toHaveText([/\d+% used/]);
   await rows(page, "brokers").getByRole("link").click();
   await expect(rows(page, "settings").first()).toBeVisible();
   await inspect(page, "broker");
@@ -69,14 +69,14 @@ test("an open transaction is listed until it ends @kafka", async ({ page, demo }
   await page.goto(`${demo.url}/transactions`);
   const row = rows(page, "open transactions").filter({ hasText: id });
   await expect(row).toContainText(/Ongoing.*10 min.*cluster-open-0/);
-  await expect(page.getByText("No transaction hangs")).toBeVisible();
+  await expect(page.getByText("no hanging transactions")).toBeVisible();
   await inspect(page, "transactions");
   await demo.shell("touch cluster-commit");
   await producer;
   await expect(row).toHaveCount(0);
 });
 
-test("a user without rights gets reasons, and no blank page", async ({ page, secured }) => {
+test("a user without permissions gets reasons, and no blank page", async ({ page, secured }) => {
   await secured.shell("headwater topic create cluster-hidden");
   await logIn(page, secured, "nobody");
   await expect(health(page)).toContainText("You may not see the cluster's health.");
@@ -86,8 +86,7 @@ test("a user without rights gets reasons, and no blank page", async ({ page, sec
   await expect(card(page, "Quorum")).toContainText("AUTHORIZATION_FAILED");
   await expect(card(page, "Disks")).toContainText("AUTHORIZATION_FAILED");
   await rows(page, "brokers").getByRole("link").click();
-  const dialog = await open(page, "Drain");
-  await expect(dialog.getByRole("alert")).toContainText("AUTHORIZATION_FAILED");
+  await expectDenied(page, "Drain", "ALTER permission on the cluster");
   const broker = Number(page.url().split("/").pop());
   const answer = await page.request.post(`${secured.url}/api/drain.start`, { data: { broker, throttle_kib: 1 } });
   expect(answer.status()).toBe(403);
@@ -97,7 +96,7 @@ test("a user without rights gets reasons, and no blank page", async ({ page, sec
 test("a read-only console drains nothing", async ({ page, readOnly }) => {
   await page.goto(`${readOnly.url}/brokers`);
   await rows(page, "brokers").getByRole("link").click();
-  await expect(rows(page, "folders")).toHaveCount(1);
+  await expect(rows(page, "log directories")).toHaveCount(1);
   await expect(page.getByRole("button", { name: "Drain" })).toHaveCount(0);
   for (const name of ["drain.start", "moves.cancel"]) {
     expect((await page.request.post(`${readOnly.url}/api/${name}`, { data: { broker: 1 } })).status()).toBe(403);
@@ -112,22 +111,22 @@ test("a drain can be cancelled, and ends cleanly without its page", async ({ pag
   const throttle = (): Promise<string> => nodes.shell("headwater partition throttle");
   const drain = async (): Promise<string> => {
     const dialog = await open(page, "Drain");
-    await expect(rows(dialog, "planned moves")).toHaveCount(2);
-    await dialog.getByLabel("Limit").fill("fast");
+    await expect(rows(dialog, "planned reassignments")).toHaveCount(2);
+    await dialog.getByLabel("Throttle").fill("fast");
     await expect(dialog.getByRole("button", { name: "Drain" })).toBeDisabled();
-    await dialog.getByLabel("Limit").fill("0.001");
+    await dialog.getByLabel("Throttle").fill("0.001");
     const line = await commandOf(dialog);
     expect(line).toBe("headwater cluster drain 3 --throttle 1K --execute");
     if (!(await card(page, "Drain of broker 3").count())) await inspect(page, "drain");
     await dialog.getByRole("button", { name: "Drain" }).click();
     await expect(card(page, "Drain of broker 3")).toContainText("running");
-    await expect(rows(page, "moves").first()).toContainText("stock-");
+    await expect(rows(page, "reassignments").first()).toContainText("stock-");
     return line;
   };
   await page.goto(`${nodes.url}/brokers/3`);
   await drain();
   await expect.poll(throttle).toContain("1024");
-  await (await open(page, "Cancel the moves")).getByRole("button", { name: "Cancel all moves" }).click();
+  await (await open(page, "Cancel reassignments")).getByRole("button", { name: "Cancel all reassignments" }).click();
   await expect(card(page, "Drain of broker 3")).toContainText(/incomplete.*has not moved/);
   await expect.poll(throttle).toContain("Nothing is throttled");
 
@@ -171,7 +170,7 @@ test("the overview removes the throttle that a stopped console has left", async 
   await nodes.shell(line);
 });
 
-test("troubles appear with their cures: a hanging transaction, a dead node, a dead cluster", async ({ page, nodes }) => {
+test("troubles appear with their fixes: a hanging transaction, a dead node, a dead cluster", async ({ page, nodes }) => {
   test.slow();
   await nodes.shell("headwater topic create ledger --assignment 1:2:3");
   await expect(() => Promise.any([1, 2, 3].map((id) => hang(nodes.port(id), "ledger", 777)))).toPass();
@@ -180,7 +179,7 @@ test("troubles appear with their cures: a hanging transaction, a dead node, a de
   await inspect(page, "hanging");
   expect(await nodes.shell(await commandOf(card(page, "Hanging")))).toContain("aborted");
   await page.reload();
-  await expect(page.getByText("No transaction hangs")).toBeVisible();
+  await expect(page.getByText("no hanging transactions")).toBeVisible();
 
   await nodes.killNode(3);
   await page.goto(nodes.url);

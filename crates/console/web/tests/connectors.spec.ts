@@ -1,6 +1,6 @@
 // The pages of Connect. The tests run only the generator, which connects to nothing.
 import type { ConnectorCheck, ConnectorDetails, ConnectorForm } from "../src/types";
-import { allowReader, commandOf, expect, inspect, logIn, open, test } from "./fixtures";
+import { allowReader, commandOf, expect, expectDenied, inspect, logIn, open, test } from "./fixtures";
 import type { Platform } from "./platform";
 
 const GENERATOR = { "connector.class": "headwater.GeneratorConnector", iterations: "3" };
@@ -25,11 +25,11 @@ test("a connector is created from its form, paused, resumed, restarted and delet
   await dialog.getByLabel("iterations").fill("3");
   await inspect(page, "connector-form");
   await dialog.getByLabel("kafka.topic").fill("generated-users");
-  await dialog.locator("summary", { hasText: "Further settings" }).click();
+  await dialog.locator("summary", { hasText: "Additional settings" }).click();
   await dialog.getByLabel("Name of a new setting").fill("producer.override.linger.ms");
   await page.keyboard.press("Enter");
   await dialog.getByLabel("producer.override.linger.ms", { exact: true }).fill("7");
-  await dialog.getByRole("button", { name: "Check settings" }).click();
+  await dialog.getByRole("button", { name: "Validate" }).click();
   await expect(dialog).toContainText("The settings are valid");
   const line = await commandOf(dialog);
   await dialog.getByRole("button", { name: "Create" }).click();
@@ -52,7 +52,7 @@ test("a connector is created from its form, paused, resumed, restarted and delet
   await demo.shell(deletion);
 });
 
-test("a failed task shows its error, and pasted JSON mends it", async ({ page, demo }) => {
+test("a failed task shows its error, and pasted JSON fixes it", async ({ page, demo }) => {
   const config = { name: "failing", "kafka.topic": "failing" };
   await create(demo, { ...config, "value.converter": "org.apache.kafka.connect.converters.ByteArrayConverter" });
   await page.goto(`${demo.url}/connectors`);
@@ -150,7 +150,7 @@ test("an edit does not overwrite a newer one", async ({ page, demo }) => {
   await change({ "random.seed": "4711" });
   await expect(page.locator("table[aria-label=settings]")).toContainText("4711");
   await dialog.getByRole("button", { name: "Save" }).click();
-  await expect(dialog.getByRole("alert")).toContainText("Somebody has changed connector contested");
+  await expect(dialog.getByRole("alert")).toContainText("Someone else changed connector contested");
   expect(await stored(demo, "contested")).toEqual({ ...config, "random.seed": "4711" });
 
   // A newer secret is no conflict, because the edit keeps it.
@@ -180,18 +180,20 @@ test("connectors need permissions, and a read-only console has no buttons", asyn
   await logIn(page, secured, "nobody", "/connectors");
   expect(await (await page.request.post(`${secured.url}/api/connectors.list`, { data: {} })).json()).toEqual([]);
   await logIn(page, secured, "reader", "/connectors/guarded");
-  const dialog = await open(page, "Pause");
-  await dialog.getByRole("button", { name: "Pause" }).click();
-  await expect(dialog.getByRole("alert")).toContainText("lacks the permission ALTER_CONFIGS");
+  for (const label of ["Edit", "Pause", "Stop", "Reset offsets"]) await expectDenied(page, label, "ALTER_CONFIGS permission on the group connect-guarded");
+  await expectDenied(page, "Delete", "DELETE permission on the group connect-guarded");
+  for (const verb of ["pause", "stop", "reset_offsets"]) {
+    expect((await page.request.post(`${secured.url}/api/connectors.control`, { data: { name: "guarded", verb } })).status(), verb).toBe(403);
+  }
   const data = { replaces: null, config: { ...GENERATOR, name: "unwanted", "kafka.topic": "unwanted" } };
   for (const url of [secured.url, readOnly.url]) {
     for (const name of ["check", "save"]) expect((await page.request.post(`${url}/api/connectors.${name}`, { data })).status()).toBe(403);
   }
-  expect(await secured.shell("headwater connector list")).not.toMatch(/PAUSED|unwanted/);
+  expect(await secured.shell("headwater connector list")).not.toMatch(/PAUSED|STOPPED|unwanted/);
   await secured.shell("headwater connector delete guarded");
   await secured.shell(`headwater acl remove User:reader ${acl}`);
 
   await page.goto(`${readOnly.url}/connectors/orders-generator`);
   await expect(page.getByRole("table", { name: "tasks" })).toContainText("Running");
-  await expect(page.getByRole("button", { name: /Edit|Pause|Restart|Delete/ })).toHaveCount(0);
+  await expect(page.getByRole("button", { name: /Edit|Pause|Stop|Restart|Reset|Delete/ })).toHaveCount(0);
 });

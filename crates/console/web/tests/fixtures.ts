@@ -66,6 +66,13 @@ export async function open(within: Page | Locator, label: string): Promise<Locat
   return ("page" in within ? within.page() : within).getByRole("dialog");
 }
 
+/** Expects that an action is disabled, and that its reason has this text. */
+export async function expectDenied(within: Page | Locator, label: string, reason: string): Promise<void> {
+  const button = within.getByRole("button", { name: label, exact: true });
+  await expect(button).toBeDisabled();
+  await expect(button).toHaveAttribute("title", `You need the ${reason}.`);
+}
+
 /** The equal command that a dialog shows. */
 export const commandOf = (dialog: Locator): Promise<string> => dialog.locator(".code pre").last().innerText();
 

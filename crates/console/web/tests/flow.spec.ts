@@ -26,13 +26,13 @@ test("the map shows groups and applications with their lag @kafka", async ({ pag
   await expect(page.locator(".node")).toHaveText([
     /^Topicmap-input/,
     /^Streams applicationmap-app.*lag 3$/,
-    /^Group<img src=x onerror=alert\(1\)>\/map.*lag 7$/,
+    /^Consumer group<img src=x onerror=alert\(1\)>\/map.*lag 7$/,
   ]);
   await page.getByLabel("Search the map").fill("no such name");
   await expect(page.getByText("Nothing on the map has this name")).toBeVisible();
 });
 
-test("the map and the readers of a topic name a broker that does not answer", async ({ page }) => {
+test("the map and the consumers of a topic name a broker that does not answer", async ({ page }) => {
   test.slow();
   // Broker 3 stays in the metadata, but with an address that closes each connection.
   const mute = createServer((socket) => socket.destroy()).listen(0, "127.0.0.1").unref();
@@ -42,7 +42,7 @@ test("the map and the readers of a topic name a broker that does not answer", as
     await expect(() => nodes.shell("headwater topic list | grep map-gap || headwater topic create map-gap --assignment 1")).toPass();
     for (const path of ["/flow", "/topics/map-gap/readers"]) {
       await page.goto(nodes.url + path);
-      await expect(page.getByText("Numbers of broker 3 are missing")).toBeVisible();
+      await expect(page.getByText("Data from broker 3 is missing")).toBeVisible();
     }
   } finally {
     await nodes.stop();
@@ -55,6 +55,6 @@ test("the map of a user without permissions is empty", async ({ page, secured })
   await logIn(page, secured, "admin", "/flow?search=map-secret");
   await expect(page.locator(".node")).toHaveCount(2);
   await logIn(page, secured, "nobody", "/flow");
-  await expect(page.getByText("Nothing flows yet")).toBeVisible();
-  await expect(page.getByText("The map lacks")).toHaveCount(0);
+  await expect(page.getByText("No data flow yet")).toBeVisible();
+  await expect(page.getByText("The map cannot show")).toHaveCount(0);
 });

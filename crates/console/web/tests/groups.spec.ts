@@ -1,8 +1,8 @@
-// The list of groups, a group's tabs, and each change: with rights, without, and in a console that is read-only.
+// The list of groups, a group's tabs, and each change: with permissions, without, and in a console that is read-only.
 import type { Locator, Page } from "@playwright/test";
 import { link } from "../src/address";
 import { quote } from "../src/format";
-import { commandOf, createTopic, expect, inspect, logIn, open, test } from "./fixtures";
+import { commandOf, createTopic, expect, expectDenied, inspect, logIn, open, test } from "./fixtures";
 import type { Platform } from "./platform";
 
 const submit = (dialog: Locator): Promise<void> => dialog.locator("[type=submit]").click();
@@ -34,13 +34,13 @@ test("a group shows its lag, and its members while they run @kafka", async ({ pa
   await page.getByLabel("Search groups").fill("groups-seen");
   await expect(page.getByRole("cell")).toHaveText([name, "Empty", "12", /./, "0", "classic", "groups-seen"]);
   await page.getByRole("link", { name }).click();
-  await expect(column(page, 6)).toHaveText(["6", "6"]);
+  await expect(column(page, 7)).toHaveText(["6", "6"]);
   await expect(page.getByRole("img", { name: /Lag over time: between \d+ and 12/ })).toBeVisible();
 
   // The consumer ends with the thirteenth record.
   const consumer = demo.shell(`timeout 200 headwater consume groups-seen --group ${quote(name)} --count 13`);
   try {
-    await expect(column(page, 6)).toHaveText(["0", "0"]);
+    await expect(column(page, 7)).toHaveText(["0", "0"]);
     await expect(page.getByRole("img", { name: /Lag over time: between 0 and 12/ })).toBeVisible();
     await inspect(page, "group");
     await page.getByRole("link", { name: "Members" }).click();
@@ -64,15 +64,15 @@ test.describe(() => {
     await prepare(demo, name, "groups-reset");
     await page.goto(demo.url + link("groups", name));
     const cases: [string, Record<string, string>, string[], number[]][] = [
-      ["The first record", {}, ["0", "0"], [0, 0]],
-      ["The end", {}, ["10", "10"], [10, 10]],
-      ["A time", { Time: "2020-01-03T08:00" }, ["2", "2"], [2, 2]],
-      ["An offset", { Offset: "9223372036854775807", Partitions: "0" }, ["10"], [10, 4]],
-      ["Forward or back", { Records: "-3", Partitions: "1" }, ["1"], [4, 1]],
+      ["Earliest", {}, ["0", "0"], [0, 0]],
+      ["Latest", {}, ["10", "10"], [10, 10]],
+      ["Timestamp", { Time: "2020-01-03T08:00" }, ["2", "2"], [2, 2]],
+      ["Specific offset", { Offset: "9223372036854775807", Partitions: "0" }, ["10"], [10, 4]],
+      ["Shift by", { Records: "-3", Partitions: "1" }, ["1"], [4, 1]],
     ];
     for (const [way, fields, preview, after] of cases) {
       const dialog = await open(page, "Reset offsets");
-      await dialog.getByLabel("Move to").selectOption(way);
+      await dialog.getByLabel("Reset to").selectOption(way);
       if (fields.Partitions) await dialog.getByLabel("Topic", { exact: true }).selectOption("groups-reset");
       for (const [label, text] of Object.entries(fields)) await dialog.getByLabel(label, { exact: true }).fill(text);
       await expect(column(dialog, 4)).toHaveText(preview);
@@ -123,13 +123,10 @@ test("ACLs decide which groups a user sees and changes", async ({ page, secured 
   await secured.shell(`for type in topic group; do headwater acl add User:reader describe $type ${name}; done
     headwater acl add User:reader read,delete group ${name} --deny`);
   await logIn(page, secured, "reader", `/groups/${name}/topics`);
-  for (const action of ["Reset offsets", "Delete offsets", "Delete group"]) {
-    const dialog = await open(page, action);
-    if (action.startsWith("Delete")) await dialog.getByLabel("Type the name").fill(name);
-    await submit(dialog);
-    await expect(dialog.getByRole("alert")).toContainText(/authoriz/i);
-    await dialog.getByRole("button", { name: "Cancel" }).click();
-  }
+  await expectDenied(page, "Reset offsets", `READ permission on the group ${name}`);
+  for (const label of ["Delete offsets", "Delete group"]) await expectDenied(page, label, `DELETE permission on the group ${name}`);
+  const data = { name, group: name, topic: name, to: "earliest" };
+  for (const call of ["reset", "delete_offsets", "delete"]) expect((await page.request.post(`${secured.url}/api/groups.${call}`, { data })).status(), call).toBe(403);
   expect(await offsets(secured, name)).toEqual([4, 4]);
 
   await logIn(page, secured, "nobody", `/groups/${name}`);

@@ -1,5 +1,5 @@
-// The pages of the schema registry, and the pages of services that are not set up.
-import { allowReader, commandOf, expect, inspect, logIn, open, test } from "./fixtures";
+// The pages of the schema registry, and the pages of services that are not configured.
+import { allowReader, commandOf, expect, expectDenied, inspect, logIn, open, test } from "./fixtures";
 import { startConsole } from "./platform";
 
 const record = (...fields: string[]): string => `{"type":"record","name":"Parcel","fields":[${fields.join(",")}]}`;
@@ -24,7 +24,7 @@ test("a subject is registered, checked, compared, configured and deleted", async
   expect(await versions()).toEqual([1]);
   await dialog.getByLabel("Schema", { exact: true }).fill(record(ID, '{"name":"weight","type":"int","default":0}'));
   await dialog.getByRole("button", { name: "Check compatibility" }).click();
-  await expect(dialog).toContainText("would take this schema");
+  await expect(dialog).toContainText("This schema is compatible");
   await demo.shell(await commandOf(dialog));
   expect(await versions()).toEqual([1, 2]);
   await dialog.getByRole("button", { name: "Register" }).click();
@@ -34,17 +34,17 @@ test("a subject is registered, checked, compared, configured and deleted", async
   await expect(page).toHaveURL(/compare=1/);
   await inspect(page, "schema-differences");
 
-  dialog = await open(page, "Set level");
+  dialog = await open(page, "Set compatibility");
   await dialog.getByLabel("Compatibility level").selectOption("FULL");
   await dialog.getByRole("button", { name: "Set", exact: true }).click();
   await expect(page.locator(".figures")).toContainText("CompatibilityFULL");
-  dialog = await open(page, "Set level");
+  dialog = await open(page, "Set compatibility");
   await dialog.getByLabel("Compatibility level").selectOption("");
   await dialog.getByRole("button", { name: "Set", exact: true }).click();
   await expect(page.locator(".figures")).toContainText("(default)BACKWARD");
 
   dialog = await open(page, "Delete");
-  await dialog.getByLabel("for good").check();
+  await dialog.getByLabel("permanently").check();
   await expect(dialog.getByRole("button", { name: "Delete" })).toBeDisabled();
   await dialog.getByLabel("Type the name").fill(name);
   await dialog.getByRole("button", { name: "Delete" }).click();
@@ -58,7 +58,7 @@ test("a subject links to its topic and its references", async ({ page, demo }) =
   await page.goto(`${demo.url}/schemas`);
   await expect(page.getByRole("row", { name: /money/ })).toContainText("Protobuf");
   await inspect(page, "schemas");
-  const dialog = await open(page, "Set default level");
+  const dialog = await open(page, "Set default compatibility");
   const restore = await commandOf(dialog);
   await dialog.getByLabel("Compatibility level").selectOption("BACKWARD_TRANSITIVE");
   await dialog.getByRole("button", { name: "Set", exact: true }).click();
@@ -78,16 +78,15 @@ test("a subject links to its topic and its references", async ({ page, demo }) =
 });
 
 test("schemas need permissions, and a read-only console has no buttons", async ({ page, secured, readOnly }) => {
-  await secured.shell(`echo '"long"' | headwater schema register guarded - --type avro`);
+  await secured.shell(`headwater topic create guarded; echo '"long"' | headwater schema register guarded - --type avro`);
   await allowReader(page, secured, "describe topic guarded", "schemas.list", "guarded");
   await logIn(page, secured, "nobody", "/schemas");
   expect(await (await page.request.post(`${secured.url}/api/schemas.list`, { data: {} })).json()).toMatchObject({ names: [] });
   await logIn(page, secured, "reader", "/schemas/guarded");
-  const dialog = await open(page, "Delete");
-  await dialog.getByLabel("Type the name").fill("guarded");
-  await dialog.getByRole("button", { name: "Delete" }).click();
-  await expect(dialog.getByRole("alert")).toContainText("lacks the permission DELETE");
-  const changes = { register: { subject: "other", kind: "AVRO", schema: '"int"', references: [] }, set_level: { subject: "guarded", level: "NONE" } };
+  for (const [label, operation] of [["New version", "WRITE"], ["Set compatibility", "ALTER_CONFIGS"], ["Delete", "DELETE"]] as const) {
+    await expectDenied(page, label, `${operation} permission on the topic guarded`);
+  }
+  const changes = { register: { subject: "other", kind: "AVRO", schema: '"int"', references: [] }, set_level: { subject: "guarded", level: "NONE" }, delete: { subject: "guarded", is_permanent: false } };
   for (const [name, data] of Object.entries(changes)) {
     expect((await page.request.post(`${secured.url}/api/schemas.${name}`, { data })).status()).toBe(403);
   }
@@ -99,7 +98,7 @@ test("schemas need permissions, and a read-only console has no buttons", async (
   await expect(page.locator("header.page").getByRole("button")).toHaveCount(0);
 });
 
-test("a service that is not set up names its setting", async ({ page, demo }) => {
+test("a service that is not configured names its setting", async ({ page, demo }) => {
   const alone = await startConsole({ broker: demo.parts.broker ?? "" });
   try {
     for (const [path, setting] of Object.entries({ schemas: "schema.registry.url", connectors: "connect.url", sql: "sql.url" })) {

@@ -69,7 +69,7 @@ test("presets add ACLs, and a removal takes exactly one", async ({ page, secured
   await logIn(page, secured, "admin", "/security/acls");
   let dialog = await open(page, "Add ACLs");
   await dialog.getByLabel("Principal").fill(principal);
-  await dialog.getByLabel("Rights of").selectOption("consumer");
+  await dialog.getByLabel("Preset").selectOption("consumer");
   await dialog.getByLabel("Topic", { exact: true }).fill("shop*");
   await dialog.getByLabel("Group", { exact: true }).fill("shop/");
   await dialog.getByRole("button", { name: "Add", exact: true }).click();
@@ -86,7 +86,7 @@ test("presets add ACLs, and a removal takes exactly one", async ({ page, secured
   // This one differs from the first only in its permission, its pattern and its host.
   dialog = await open(page, "Add ACLs");
   await dialog.getByLabel("Principal").fill("<b>shop</b>");
-  await dialog.getByLabel("Rights of").selectOption("custom");
+  await dialog.getByLabel("Preset").selectOption("custom");
   await dialog.getByLabel("read", { exact: true }).check();
   await dialog.getByLabel("Deny instead").check();
   await dialog.getByLabel("Topic", { exact: true }).fill("shop.");
@@ -147,7 +147,7 @@ test("a form does not overwrite a newer quota @kafka", async ({ page, demo }) =>
   await expect(rows(page, "user=contested")).toContainText("20%");
   await dialog.getByLabel("Request time").fill("30");
   await dialog.getByRole("button", { name: "Set" }).click();
-  await expect(dialog.getByRole("alert")).toContainText("Somebody has changed request_percentage");
+  await expect(dialog.getByRole("alert")).toContainText("Someone else changed request_percentage");
   expect(await demo.shell("headwater quota list")).toMatch(/contested.*request_percentage +20/);
   await demo.shell("headwater quota set --user contested request_percentage=none");
   await expect.poll(() => demo.shell("headwater quota list")).not.toContain("contested");
@@ -161,7 +161,7 @@ const CHANGES = {
   "quotas.set": { quota: { entity: { user: "intruder" }, limits: { producer_byte_rate: 1 } }, was: {} },
 };
 
-test("a user without rights is refused, and nothing changes", async ({ page, secured }) => {
+test("a user without permissions is refused, and nothing changes", async ({ page, secured }) => {
   await secured.shell("headwater user set kept --generate; headwater acl add User:kept read topic kept");
   const state = (): Promise<string> => secured.shell("headwater user list; headwater acl list; headwater quota list");
   await expect.poll(state).toMatch(/kept[^]*User:kept/);

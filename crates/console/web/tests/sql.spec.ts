@@ -72,7 +72,7 @@ test("the editor completes, and a live table updates by key until it is stopped 
 
   await page.getByLabel("Read from").selectOption("latest");
   await run(page, "SELECT * FROM orders WHERE quantity < 0 EMIT CHANGES;");
-  await expect(page.getByText("The query waits for records")).toBeVisible();
+  await expect(page.getByText("Waiting for records")).toBeVisible();
   expect(await pushes()).toBe(1);
   await page.getByRole("link", { name: "Schemas" }).click();
   await expect.poll(pushes).toBe(0);

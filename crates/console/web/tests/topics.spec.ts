@@ -1,7 +1,7 @@
-// The list of topics, a topic's tabs, and each change: with rights, without, and in a console that is read-only.
+// The list of topics, a topic's tabs, and each change: with permissions, without, and in a console that is read-only.
 import type { Locator, Page } from "@playwright/test";
 import type { TopicList } from "../src/types";
-import { commandOf, createTopic, expect, inspect, logIn, open, test } from "./fixtures";
+import { commandOf, createTopic, expect, expectDenied, inspect, logIn, open, test } from "./fixtures";
 import { type Platform, startConsole, startDemo } from "./platform";
 
 const row = (page: Page, text: string): Locator => page.getByRole("row").filter({ has: page.getByText(text, { exact: true }) });
@@ -52,7 +52,7 @@ test("the list and the tabs show a topic's numbers @kafka", async ({ page, demo 
   await expect(row(page, "_topics-hidden")).toBeVisible();
 
   await page.getByRole("link", { name: "topics-seen" }).click();
-  await page.getByRole("link", { name: "Readers" }).click();
+  await page.getByRole("link", { name: "Consumers" }).click();
   await expect(row(page, "<b>topics/reader</b>").getByRole("cell")).toHaveText([/reader/, "Empty", "classic", "0", /./, "1,000"]);
   await inspect(page, "topic-readers");
 
@@ -95,7 +95,7 @@ test("each change of a topic does the same as the command that it shows @kafka",
   await expect(dialog).toContainText("A name has at most");
   await dialog.getByLabel("Name").fill(name);
   await dialog.getByLabel("Partitions").fill("2");
-  await dialog.getByLabel("Keep records").selectOption("1 day");
+  await dialog.getByLabel("Retention").selectOption("1 day");
   await dialog.getByLabel("More settings").fill("segment.ms=soon");
   await submit(dialog);
   await expect(dialog.getByRole("alert")).toContainText("segment.ms");
@@ -104,7 +104,7 @@ test("each change of a topic does the same as the command that it shows @kafka",
   await done(dialog);
 
   dialog = await open(page, "Add partitions");
-  await dialog.getByLabel("Partitions afterwards").fill("5");
+  await dialog.getByLabel("Total partitions").fill("5");
   await done(dialog);
   await expect(figure(page, "Partitions")).toHaveText("5");
 
@@ -138,7 +138,7 @@ test("a form does not overwrite a newer value of its setting @kafka", async ({ p
     await demo.shell(`headwater config alter --topic ${name} --set retention.ms=${newer}`);
     await expect(page.locator("td > .setting-value", { hasText: newer })).toHaveCount(1);
     await submit(dialog);
-    await expect(dialog.getByRole("alert")).toContainText("Somebody has changed retention.ms");
+    await expect(dialog.getByRole("alert")).toContainText("Someone else changed retention.ms");
     await dialog.getByRole("button", { name: "Cancel" }).click();
     expect(await facts(demo, name)).toEqual([1, { "retention.ms": newer }]);
   }
@@ -169,33 +169,34 @@ test("a change that fails after its dialog has closed is announced", async ({ pa
   await dialog.getByRole("button", { name: "Cancel" }).click();
   await expect(page.locator("dialog")).toHaveCount(0);
   release();
-  await expect(page.locator("html")).toHaveAttribute("data-said", /“Create” has failed: .*segment\.ms/);
+  await expect(page.locator("html")).toHaveAttribute("data-said", /“Create” failed: .*segment\.ms/);
 });
 
 test("ACLs decide which topics a user sees and changes", async ({ page, secured }) => {
   await secured.shell(`headwater topic create topics-guarded -c segment.ms=600000
     headwater acl add User:reader describe,describe-configs topic topics-guarded
     headwater acl add User:reader alter,alter-configs,delete topic topics-guarded --deny`);
-  const refused = async (dialog: Locator): Promise<void> => {
-    await submit(dialog);
-    await expect(dialog.getByRole("alert")).toContainText(/authoriz/i);
-    await dialog.getByRole("button", { name: "Cancel" }).click();
-  };
   await logIn(page, secured, "reader", "/topics/topics-guarded/settings");
-  await refused(await open(row(page, "retention.ms"), "Change"));
-  await refused(await open(row(page, "segment.ms"), "Reset"));
-  await refused(await open(page, "Add partitions"));
-  let dialog = await open(page, "Delete topic");
-  await dialog.getByLabel("Type the name").fill("topics-guarded");
-  await refused(dialog);
+  const on = (operation: string): string => `${operation} permission on the topic topics-guarded`;
+  await expectDenied(row(page, "retention.ms"), "Change", on("ALTER_CONFIGS"));
+  await expectDenied(row(page, "segment.ms"), "Reset", on("ALTER_CONFIGS"));
+  await expectDenied(page, "Add partitions", on("ALTER"));
+  await expectDenied(page, "Delete topic", on("DELETE"));
+  const changes = {
+    "settings.alter": { owner: { topic: "topics-guarded" }, name: "segment.ms", was: "600000", value: null },
+    "topics.grow": { name: "topics-guarded", total: 2 },
+    "topics.delete": { name: "topics-guarded" },
+  };
+  for (const [name, data] of Object.entries(changes)) expect((await page.request.post(`${secured.url}/api/${name}`, { data })).status(), name).toBe(403);
 
   await logIn(page, secured, "nobody", "/topics/topics-guarded");
   await expect(page.getByRole("alert")).toContainText(/authoriz/i);
   await page.goto(`${secured.url}/topics`);
   await expect(page.getByText("No topics", { exact: true })).toBeVisible();
-  dialog = await open(page, "Create topic");
+  const dialog = await open(page, "Create topic");
   await dialog.getByLabel("Name").fill("topics-refused");
-  await refused(dialog);
+  await submit(dialog);
+  await expect(dialog.getByRole("alert")).toContainText(/authoriz/i);
   expect(await facts(secured, "topics-guarded")).toEqual([1, { "segment.ms": "600000" }]);
   expect(await facts(secured, "topics-refused")).toBeUndefined();
 });

@@ -28,13 +28,13 @@ export function FlowPage(): JSX.Element {
             {flow.nodes.length > 0 ? (
               <div class="card"><Graph flow={flow} /></div>
             ) : search ? (
-              <Empty title="Nothing on the map has this name">Change or clear the search. A topic appears once something known reads or writes it.</Empty>
+              <Empty title="Nothing on the map has this name">Change or clear the search. A topic appears once a connector, a query or a consumer group uses it.</Empty>
             ) : (
-              <Empty title="Nothing flows yet">
-                Create a <a href={link("connectors")}>connector</a> or a <a href={link("sql")}>query</a>, or read a <a href={link("topics")}>topic</a> in a group.
+              <Empty title="No data flow yet">
+                Create a <a href={link("connectors")}>connector</a> or a <a href={link("sql")}>query</a>, or read a <a href={link("topics")}>topic</a> with a consumer group.
               </Empty>
             )}
-            <p class="muted">Rates are records a second, and include the markers of transactions. Kafka does not tell who writes a topic, so producers and the outputs of applications have no arrow.</p>
+            <p class="muted">Rates are estimates in records per second, and ≈ marks an estimated lag. Kafka does not report who writes to a topic, so producers and the outputs of applications have no arrow.</p>
           </>
         )}
       </Loaded>

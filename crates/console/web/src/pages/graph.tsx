@@ -5,16 +5,18 @@ import { useMemo } from "preact/hooks";
 import { link } from "../address";
 import { compact, rate } from "../format";
 import type { Flow, FlowKind, FlowNode } from "../types";
+import { LagOf } from "../ui/counts";
 import "./graph.css";
 
-const [WIDTH, HEIGHT] = [204, 84];
+/** Five nodes in a row fit into a window of 1,360 pixels. */
+const [WIDTH, HEIGHT, GAP] = [182, 88, 32];
 
 const TITLES: Record<FlowKind, string> = {
   source: "Source connector",
   topic: "Topic",
   query: "SQL query",
   application: "Streams application",
-  group: "Group",
+  group: "Consumer group",
   sink: "Sink connector",
 };
 
@@ -31,7 +33,7 @@ function address({ kind, name, table }: FlowNode): string {
 }
 
 function layOut({ nodes, edges }: Flow): { width: number; height: number; places: Point[]; paths: string[] } {
-  const graph = new dagre.graphlib.Graph().setGraph({ rankdir: "LR", nodesep: 14, ranksep: 54, marginx: 3, marginy: 3 });
+  const graph = new dagre.graphlib.Graph().setGraph({ rankdir: "LR", nodesep: 14, ranksep: GAP, marginx: 3, marginy: 3 });
   nodes.forEach((_, index) => graph.setNode(String(index), { width: WIDTH, height: HEIGHT }));
   edges.forEach(({ from, to }) => graph.setEdge(String(from), String(to), {}));
   dagre.layout(graph);
@@ -73,7 +75,7 @@ export function Graph({ flow }: { flow: Flow }): JSX.Element {
           const style = { left: `${x - WIDTH / 2}px`, top: `${y - HEIGHT / 2}px`, width: `${WIDTH}px`, height: `${HEIGHT}px` };
           const title = outputs(index) ? `${node.name} feeds ${outputs(index)}` : node.name;
           return (
-            <a key={`${node.kind} ${node.name}`} class={`node ${node.kind}`} href={address(node)} style={style} title={title}>
+            <a key={`${node.kind} ${node.name}`} class={`node ${node.kind} ${toneOf(node)}-state`} href={address(node)} style={style} title={title}>
               <small>{node.table ? "SQL table" : TITLES[node.kind]}</small>
               <strong>{node.name.split(/(?<=[_.])/).flatMap((word) => [word, <wbr />])}</strong>
               <Numbers node={node} />
@@ -85,14 +87,18 @@ export function Graph({ flow }: { flow: Flow }): JSX.Element {
   );
 }
 
+function toneOf(node: FlowNode): "good" | "warn" | "bad" {
+  const state = node.state?.toLowerCase() ?? "running";
+  return state === "running" || state === "stable" ? "good" : state === "failed" || state === "error" ? "bad" : "warn";
+}
+
 function Numbers({ node }: { node: FlowNode }): JSX.Element {
   const state = node.state?.toLowerCase();
-  const tone = state === "running" || state === "stable" ? "good" : state === "failed" || state === "error" ? "bad" : "warn";
   return (
     <span>
-      {state && <span class={tone}>{state} </span>}
+      {state && <span class={toneOf(node)}>{state} </span>}
       {node.rate != null && <span>{rate(node.rate)} </span>}
-      {node.lag != null && <span>lag {compact(node.lag)}</span>}
+      {node.lag.out_of_range > 0 ? <span class="warn">out of range</span> : node.lag.records && <span>lag <LagOf of={node.lag} format={(it) => compact(Number(it))} /></span>}
     </span>
   );
 }

@@ -90,7 +90,7 @@ export function Form({ submit, command, confirm, disabled, needs, run, children 
     } catch (error) {
       // The change goes on if the user closes the dialog.
       if (form.current) setError(failed(error));
-      else announce(`“${submit}” has failed: ${failed(error).message}`);
+      else announce(`“${submit}” failed: ${failed(error).message}`);
     }
     setBusy(false);
   };
@@ -99,7 +99,7 @@ export function Form({ submit, command, confirm, disabled, needs, run, children 
       {children}
       {confirm !== undefined && <Field label="Type the name to confirm" hint={<code>{confirm}</code>} value={typed} set={setTyped} />}
       <div class="field">
-        <small class="muted">The same on the command line, with your settings for this cluster</small>
+        <small class="muted">Equivalent command (add your connection settings)</small>
         <Code text={command} />
       </div>
       {denial && <div class="notice warn" role="status">{denial}</div>}

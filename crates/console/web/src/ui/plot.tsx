@@ -85,7 +85,7 @@ export function Plot({ title, points, format }: Props): JSX.Element {
       {hasLine ? (
         <div key="line" ref={box} class="plot" style={{ height: HEIGHT }} role="img" aria-label={`${title}: between ${format(Math.min(...values))} and ${format(Math.max(...values))} in the last ${span}`} />
       ) : (
-        <div key="none" class="plot none" style={{ height: HEIGHT }}>The line begins with the first two measurements.</div>
+        <div key="none" class="plot none" style={{ height: HEIGHT }}>Collecting data…</div>
       )}
     </Card>
   );

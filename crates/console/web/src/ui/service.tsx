@@ -8,9 +8,9 @@ import { Empty } from "./states";
 export function NotSetUp({ title, service, setting }: { title: string; service: string; setting: string }): JSX.Element {
   return (
     <Page title={title}>
-      <Empty title={`${service} is not set up`}>
+      <Empty title={`${service} is not configured`}>
         <div class="stack">
-          <p>Start the console with this option. <code>headwater-platform</code> alone runs all parts and connects them.</p>
+          <p>Start the console with this option. <code>headwater-platform</code> alone runs all services and connects them.</p>
           <Code text={`--set ${CLUSTER && `clusters.${CLUSTER}.`}${setting}`} />
         </div>
       </Empty>

@@ -5,6 +5,7 @@ import { useAbout } from "../about";
 import { useParam } from "../address";
 import { call, useRead } from "../api";
 import { bytes, command, duration } from "../format";
+import { onCluster, onTopic } from "../permissions";
 import type { SettingRow, SettingsOwner } from "../types";
 import { Action, Form } from "./action";
 import { Check, Choice, Field } from "./fields";
@@ -50,13 +51,14 @@ export function Settings({ owner }: { owner: SettingsOwner }): JSX.Element {
     },
     { title: "Value", value: (it) => it.value, cell: (it) => (it.is_secret ? <span class="muted">secret</span> : <Value {...it} />) },
     { title: "Source", value: (it) => it.source, cell: (it) => <Badge tone={it.is_own ? "good" : "plain"}>{it.source}</Badge> },
-    { title: "Default", cell: (it) => (!it.is_own ? "" : it.default === null ? <span class="muted">unknown</span> : <Value name={it.name} value={it.default} />) },
+    { title: "Default", cell: (it) => (!it.is_own ? "" : it.default === null ? <span class="muted">{"topic" in owner ? "the broker's default" : "not set"}</span> : <Value name={it.name} value={it.default} />) },
   ];
+  const needs = "topic" in owner ? onTopic("ALTER_CONFIGS", owner.topic) : onCluster("ALTER_CONFIGS");
   const actions = (setting: SettingRow): JSX.Element =>
     setting.is_read_only ? <span class="muted">read-only</span> : (
       <div class="row">
-        <Action label="Change" title={`Change ${setting.name}`}><Change {...{ owner, setting }} /></Action>
-        {setting.is_own && <Action label="Reset" title={`Reset ${setting.name}`}><Reset {...{ owner, setting }} /></Action>}
+        <Action label="Change" title={`Change ${setting.name}`} needs={needs}><Change {...{ owner, setting }} /></Action>
+        {setting.is_own && <Action label="Reset" title={`Reset ${setting.name}`} needs={needs}><Reset {...{ owner, setting }} /></Action>}
       </div>
     );
   if (!useAbout().is_read_only) columns.push({ title: "Actions", cell: actions });
@@ -69,7 +71,7 @@ export function Settings({ owner }: { owner: SettingsOwner }): JSX.Element {
           columns={columns}
           id={(it) => it.name}
           search={<Check label="Hide defaults" value={!!changed} set={(on) => setChanged(on ? "1" : "")} />}
-          empty="Each setting has its default. Clear “Hide defaults” to see them."
+          empty="All settings have their defaults. Clear “Hide defaults” to see them."
         />
       )}
     </Loaded>
@@ -105,7 +107,7 @@ function Reset({ owner, setting }: Props): JSX.Element {
   };
   return (
     <Form submit="Reset" command={alter(owner, "--delete", name)} run={run}>
-      <p>The default holds again{setting.default === null ? "." : <>: <Value name={name} value={setting.default} /></>}</p>
+      <p>The default applies again{setting.default === null ? "." : <>: <Value name={name} value={setting.default} /></>}</p>
     </Form>
   );
 }

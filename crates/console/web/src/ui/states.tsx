@@ -17,7 +17,7 @@ export function Words({ text }: { text: string }): JSX.Element {
 }
 
 export function Problem({ error, retry }: { error: Failed; retry?: () => void }): JSX.Element {
-  const remedy = error.remedy ?? (error.status === 403 ? "An administrator can give you the right." : null);
+  const remedy = error.remedy ?? (error.status === 403 ? "Ask an administrator for the permission." : null);
   return (
     <div class="notice bad" role="alert">
       <strong>{error.message}</strong>

@@ -8,8 +8,10 @@ import { Badge, Card, Figures, Page } from "../../ui/layout";
 import { Settings } from "../../ui/settings";
 import { Empty, Loaded, Words } from "../../ui/states";
 import { Table } from "../../ui/table";
+import { ElectAction } from "./elections";
 import { DrainAction, Drains, RunningMoves } from "./moves";
 import { Disk, Refused, State, brokerLink, used } from "./parts";
+import { ReassignAction } from "./reassign";
 
 const size = ({ folders, replicas }: BrokerRow): number | null =>
   folders.length && replicas !== null ? folders.reduce((sum, it) => sum + (it.replica_bytes ?? 0), 0) : null;
@@ -29,7 +31,7 @@ function List(): JSX.Element {
   const brokers = useBrokers();
   const refusal = brokers.data?.find((it) => it.refusal)?.refusal;
   return (
-    <Page title="Brokers">
+    <Page title="Brokers" actions={<><ReassignAction /><ElectAction /></>}>
       <Loaded of={brokers}>
         {(rows) => (
           <Table
@@ -44,8 +46,8 @@ function List(): JSX.Element {
               { title: "Rack", value: (it) => it.rack },
               { title: "Leaders", numeric: true, value: (it) => it.leaders, cell: (it) => count(it.leaders) },
               { title: "Replicas", numeric: true, value: (it) => it.replicas, cell: (it) => count(it.replicas) },
-              { title: "Not in sync", numeric: true, value: (it) => it.out_of_sync, cell: OutOfSync },
-              { title: "Size", numeric: true, value: size, cell: (it) => bytes(size(it)) },
+              { title: "Out of sync", numeric: true, value: (it) => it.out_of_sync, cell: OutOfSync },
+              { title: "Size of all replicas", numeric: true, value: size, cell: (it) => bytes(size(it)) },
             ]}
           />
         )}
@@ -55,7 +57,7 @@ function List(): JSX.Element {
       <Quorum />
       {brokers.data && (
         <Card title="Disks">
-          {refusal ? <Refused of={refusal} /> : <Folders brokers={brokers.data} />}
+          {refusal ? <Refused of={refusal} /> : <LogDirectories brokers={brokers.data} />}
         </Card>
       )}
     </Page>
@@ -73,13 +75,13 @@ function Quorum(): JSX.Element {
           <Table
             name="members"
             rows={members}
-            empty="The controller names none."
+            empty="The controller reports none."
             columns={[
               { title: "Node", value: (it) => it.id },
               { title: "Role", value: (it) => it.role, cell: (it) => <Badge tone={it.role === "leader" ? "good" : "plain"}>{it.role}</Badge> },
-              { title: "End of the log", numeric: true, cell: (it) => count(it.log_end) },
+              { title: "Log end offset", numeric: true, cell: (it) => count(it.log_end) },
               { title: "Lag", numeric: true, value: (it) => it.lag, cell: (it) => count(it.lag) },
-              { title: "Silent for", numeric: true, value: (it) => it.silent_ms, cell: (it) => duration(it.silent_ms) },
+              { title: "Since last fetch", numeric: true, value: (it) => it.silent_ms, cell: (it) => duration(it.silent_ms) },
             ]}
           />
         )}
@@ -88,17 +90,17 @@ function Quorum(): JSX.Element {
   );
 }
 
-function Folders({ brokers }: { brokers: BrokerRow[] }): JSX.Element {
+function LogDirectories({ brokers }: { brokers: BrokerRow[] }): JSX.Element {
   return (
     <Table
-      name="folders"
+      name="log directories"
       rows={brokers.flatMap(({ id, folders }) => folders.map((it) => ({ ...it, id })))}
-      empty="Only a running broker tells its log folders."
+      empty="Only a running broker reports its log directories."
       columns={[
         { title: "Broker", value: (it) => it.id, cell: (it) => brokerLink(it.id) },
-        { title: "Log folder", value: (it) => it.path, cell: (it) => <code>{it.path}</code> },
+        { title: "Log directory", value: (it) => it.path, cell: (it) => <code>{it.path}</code> },
         { title: "Replicas", numeric: true, value: (it) => it.replicas, cell: (it) => count(it.replicas) },
-        { title: "Size", numeric: true, value: (it) => it.replica_bytes, cell: (it) => bytes(it.replica_bytes) },
+        { title: "Size of all replicas", numeric: true, value: (it) => it.replica_bytes, cell: (it) => bytes(it.replica_bytes) },
         { title: "Capacity", numeric: true, value: (it) => it.total_bytes, cell: (it) => bytes(it.total_bytes) },
         { title: "Disk", value: used, cell: (it) => <Disk of={it} /> },
       ]}
@@ -123,8 +125,8 @@ function Details({ broker }: { broker: BrokerRow }): JSX.Element {
   return (
     <>
       <div class="row"><State of={broker} /><span class="muted">{broker.address}{broker.rack && ` · rack ${broker.rack}`}</span></div>
-      <Figures of={{ Leaders: count(broker.leaders), Replicas: count(broker.replicas), "Not in sync": OutOfSync(broker), Size: bytes(size(broker)) }} />
-      {state === "down" && <div class="notice bad">The broker is fenced or does not answer. Start it, or drain it if it is lost for good.</div>}
+      <Figures of={{ Leaders: count(broker.leaders), Replicas: count(broker.replicas), "Out of sync": OutOfSync(broker), "Size of all replicas": bytes(size(broker)) }} />
+      {state === "down" && <div class="notice bad">The broker is fenced or does not answer. Start it, or drain it if it is permanently lost.</div>}
       {state === "cordoned" && (
         <div class="notice warn">
           <Words text={`The broker gets no new replicas. Once it is empty, stop it and run \`headwater cluster remove ${id}\`. To keep it, run \`headwater config alter --broker ${id} --delete cordoned.log.dirs\`.`} />
@@ -134,7 +136,7 @@ function Details({ broker }: { broker: BrokerRow }): JSX.Element {
       <RunningMoves />
       {state !== "down" && (
         <>
-          <Card title="Disks">{refusal ? <Refused of={refusal} /> : <Folders brokers={[broker]} />}</Card>
+          <Card title="Disks">{refusal ? <Refused of={refusal} /> : <LogDirectories brokers={[broker]} />}</Card>
           <Card title="Settings"><Settings owner={{ broker: id }} /></Card>
         </>
       )}

@@ -7,6 +7,7 @@ import { count } from "../../format";
 import type { Finding } from "../../types";
 import { Badge } from "../../ui/layout";
 import { Words } from "../../ui/states";
+import { ElectAction } from "./elections";
 import { UnthrottleAction } from "./moves";
 import { brokerLink, commas, partitionLink } from "./parts";
 
@@ -33,12 +34,12 @@ export function Health(): JSX.Element {
   const { data, error } = useRead("cluster.health", {}, 10_000);
   // An old verdict must not stay when the cluster stops answering.
   if (error?.status === 403) {
-    return <Verdict tone="" title="You may not see the cluster's health." note="It needs the right Describe on the cluster, and DescribeConfigs on the topics." />;
+    return <Verdict tone="" title="You may not see the cluster's health." note="You need the DESCRIBE permission on the cluster, and DESCRIBE_CONFIGS on the topics." />;
   }
   if (error) return <Verdict tone="warn" title="The cluster's health is unknown." note={<Words text={`${error.message}. ${error.remedy ?? ""}`} />} />;
   if (!data) return <Verdict tone="" title="Checking the cluster…" />;
   const tone = data.is_ok ? "good" : data.findings.some((it) => it.severity === "critical") ? "bad" : "warn";
-  const note = data.findings.length === 0 && "Each partition has its leader, and all replicas are in sync.";
+  const note = data.findings.length === 0 && "All partitions have a leader, and all replicas are in sync.";
   return (
     <Verdict tone={tone} title={`The cluster is ${data.is_ok ? "" : "not "}healthy.`} note={note}>
       {data.findings.length > 0 && <ul>{data.findings.map((it) => <Trouble key={it.kind} of={it} />)}</ul>}
@@ -64,7 +65,8 @@ function Trouble({ of }: { of: Finding }): JSX.Element {
         {of.subjects.length > SUBJECTS_SHOWN && <button type="button" onClick={() => setShowsAll(!showsAll)}>{showsAll ? "Show fewer" : "Show more"}</button>}
       </p>
       <p class={of.remedy.startsWith("`") ? "muted" : "muted sentence"}><Words text={of.remedy} /></p>
-      {of.kind === "throttled" && <div class="cure"><UnthrottleAction /></div>}
+      {of.kind === "throttled" && <div class="fix"><UnthrottleAction /></div>}
+      {of.kind === "not_preferred_leader" && <div class="fix"><ElectAction /></div>}
     </li>
   );
 }

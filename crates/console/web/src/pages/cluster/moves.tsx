@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { call, useRead } from "../../api";
 import { bytes, command, count, counted } from "../../format";
+import { onCluster } from "../../permissions";
 import type { Drain, Moves } from "../../types";
 import { Action, Form } from "../../ui/action";
 import { Field } from "../../ui/fields";
@@ -14,40 +15,47 @@ import { Meter, Refused, partitionLink } from "./parts";
 /** The server takes 32 bits. */
 const THROTTLE_KIB_MAX = 2 ** 32 - 1;
 
-export function DrainAction({ broker }: { broker: number }): JSX.Element {
-  return <Action label="Drain" title={`Drain broker ${broker}`}><DrainForm broker={broker} /></Action>;
-}
-
-function DrainForm({ broker }: { broker: number }): JSX.Element {
-  const plan = useRead("drain.plan", { broker, throttle_kib: null });
+/** The field for a replication throttle, and its words in a command. */
+export function useThrottle(): { kib: number | null; isWrong: boolean; words: string[]; field: JSX.Element } {
   const [limit, setLimit] = useState("");
   const kib = limit.trim() ? Math.round(Number(limit) * 1024) : null;
   const isRate = kib !== null && kib >= 1 && kib <= THROTTLE_KIB_MAX;
   const isWrong = kib !== null && !isRate;
-  const throttle = isRate ? ["--throttle", kib % 1024 ? `${kib}K` : `${kib / 1024}M`] : [];
+  const words = isRate ? ["--throttle", kib % 1024 ? `${kib}K` : `${kib / 1024}M`] : [];
+  const hint = "Limits the replication rate of each broker until the reassignment ends.";
+  return { kib, isWrong, words, field: <Field label="Throttle in MiB/s" value={limit} set={setLimit} placeholder="No limit" error={isWrong ? "Enter a number above 0." : null} hint={hint} /> };
+}
+
+export function DrainAction({ broker }: { broker: number }): JSX.Element {
+  return <Action label="Drain" title={`Drain broker ${broker}`} needs={onCluster("ALTER")}><DrainForm broker={broker} /></Action>;
+}
+
+function DrainForm({ broker }: { broker: number }): JSX.Element {
+  const plan = useRead("drain.plan", { broker, throttle_kib: null });
+  const throttle = useThrottle();
   const run = async (): Promise<string> => {
-    await call("drain.start", { broker, throttle_kib: kib });
-    return `The drain of broker ${broker} has begun.`;
+    await call("drain.start", { broker, throttle_kib: throttle.kib });
+    return `Started to drain broker ${broker}.`;
   };
   return (
-    <Form submit="Drain" command={command("cluster", "drain", broker, ...throttle, "--execute")} disabled={!plan.data || isWrong} run={run}>
-      <p>A drain moves all replicas to other brokers, and keeps new ones from this broker. It goes on if you close the page.</p>
+    <Form submit="Drain" command={command("cluster", "drain", broker, ...throttle.words, "--execute")} disabled={!plan.data || throttle.isWrong} run={run}>
+      <p>A drain moves all replicas to other brokers, and cordons this broker so that it gets no new ones. It continues if you close the page.</p>
       <Loaded of={plan}>
-        {(moves) => (moves.count ? <div class="plan stack"><MoveTable name="planned moves" moves={moves} /></div> : <div class="notice">The broker holds no replica that you may see.</div>)}
+        {(moves) => (moves.count ? <div class="plan stack"><MoveTable name="planned reassignments" moves={moves} /></div> : <div class="notice">The broker has no replicas of topics that you may describe.</div>)}
       </Loaded>
-      <Field label="Limit in MiB a second" value={limit} set={setLimit} placeholder="No limit" error={isWrong ? "Give a number above 0." : null} hint="Each broker copies at most so fast. The limit ends with the drain." />
+      {throttle.field}
     </Form>
   );
 }
 
-function MoveTable({ name, moves }: { name: string; moves: Moves }): JSX.Element {
+export function MoveTable({ name, moves }: { name: string; moves: Moves }): JSX.Element {
   return (
     <>
       <p>
-        <strong>{counted(moves.count, "partition")}</strong> and <strong>{bytes(moves.bytes_left)}</strong> to go.
-        {moves.count > moves.rows.length && ` The table has the first ${count(moves.rows.length)}.`}
+        <strong>{counted(moves.count, "partition")}</strong> and <strong>{bytes(moves.bytes_left)}</strong> to copy.
+        {moves.count > moves.rows.length && ` The table shows the first ${count(moves.rows.length)}.`}
       </p>
-      {moves.brokers_down.length > 0 && <div class="notice warn">The moves wait for brokers that are down: {moves.brokers_down.join(", ")}.</div>}
+      {moves.brokers_down.length > 0 && <div class="notice warn">These brokers are down, so the reassignments wait for them: {moves.brokers_down.join(", ")}.</div>}
       {moves.leaderless > 0 && <div class="notice warn">{counted(moves.leaderless, "partition")} cannot move without a leader. Start the brokers that are down.</div>}
       <Table
         name={name}
@@ -68,17 +76,17 @@ function MoveTable({ name, moves }: { name: string; moves: Moves }): JSX.Element
 export function RunningMoves(): JSX.Element | null {
   const moves = useRead("moves.list", {}, 3000);
   if (!moves.data?.count) return null;
-  const run = async (): Promise<string> => `Cancelled ${counted(await call("moves.cancel", {}), "move")}.`;
+  const run = async (): Promise<string> => `Cancelled ${counted(await call("moves.cancel", {}), "reassignment")}.`;
   const cancel = (
-    <Action label="Cancel the moves" tone="danger">
-      <Form submit="Cancel all moves" command={command("partition", "reassign", "--cancel", "--execute")} run={run}>
-        <p>All partitions of the cluster that still move stay on their old brokers. A drained broker stays cordoned.</p>
+    <Action label="Cancel reassignments" tone="danger" needs={onCluster("ALTER")}>
+      <Form submit="Cancel all reassignments" command={command("partition", "reassign", "--cancel", "--execute")} run={run}>
+        <p>This cancels all running reassignments in the cluster, and their partitions stay on the old brokers. A drained broker stays cordoned.</p>
       </Form>
     </Action>
   );
   return (
-    <Card title="Running moves" actions={cancel}>
-      <Loaded of={moves}>{(moves) => <MoveTable name="moves" moves={moves} />}</Loaded>
+    <Card title="Running reassignments" actions={cancel}>
+      <Loaded of={moves}>{(moves) => <MoveTable name="reassignments" moves={moves} />}</Loaded>
     </Card>
   );
 }
@@ -90,9 +98,9 @@ export function UnthrottleAction(): JSX.Element {
     return "Removed the throttle.";
   };
   return (
-    <Action label="Remove the throttle">
+    <Action label="Remove the throttle" needs={onCluster("ALTER")}>
       <Form submit="Remove" command={command("partition", "throttle", "--off", "--execute")} run={run}>
-        <p>All topics and brokers lose their replication throttle, so replicas catch up at full speed.</p>
+        <p>This removes the replication throttle from all topics and brokers, so replicas catch up at full speed.</p>
       </Form>
     </Action>
   );
@@ -110,7 +118,7 @@ function Progress({ of }: { of: Drain }): JSX.Element {
   return (
     <Card title={`Drain of broker ${of.broker}`} actions={<Badge tone={tone}>{state}</Badge>}>
       <Meter share={of.partitions ? share : 1} tone={tone} />
-      <p>Moved {count(of.moved)} of {counted(of.partitions, "partition")}.{!of.has_ended && " The drain goes on if you close this page."}</p>
+      <p>Moved {count(of.moved)} of {counted(of.partitions, "partition")}.{!of.has_ended && " The drain continues if you close this page."}</p>
       {of.failure && <Refused of={of.failure} />}
     </Card>
   );

@@ -4,7 +4,8 @@ import { useAbout } from "../../about";
 import { link } from "../../address";
 import { type Failed, type Reading, reload, useRead } from "../../api";
 import { bytes, command, compact, count, counted, rate } from "../../format";
-import type { BrokerRow, Ranked } from "../../types";
+import type { BrokerRow } from "../../types";
+import { Count, LagOf } from "../../ui/counts";
 import { Badge, Card, Code, Figures, Page } from "../../ui/layout";
 import { Plot } from "../../ui/plot";
 import { Empty, Loaded } from "../../ui/states";
@@ -29,16 +30,16 @@ function Down({ error }: { error: Failed }): JSX.Element {
   return (
     <>
       <Verdict tone="bad" title="The console cannot reach the cluster." note={error.message} />
-      <Card title="Steps that may help" actions={<button type="button" onClick={reload}>Try again</button>}>
+      <Card title="Troubleshooting" actions={<button type="button" onClick={reload}>Try again</button>}>
         <ol class="steps">
           {error.remedy && <li>{error.remedy}</li>}
           <li>
-            Check that a broker runs at <code>{bootstrap}</code>. Run this on the console's machine:
+            Check that a broker is running at <code>{bootstrap}</code>. Run this on the console's machine:
             <Code text={command("cluster", "health", "--bootstrap-server", bootstrap)} />
           </li>
           <li>If the address is wrong, start the console with another <code>--bootstrap-server</code>.</li>
           <li>Check that the console can reach the address in each broker's <code>advertised.listeners</code>. In a container, <code>localhost</code> is the container itself.</li>
-          <li>If the brokers use TLS or a login, give the console the setting <code>client.security.protocol</code>.</li>
+          <li>If the brokers use TLS or SASL, give the console the setting <code>client.security.protocol</code>.</li>
         </ol>
         <p class="muted">This page keeps trying, and shows the cluster as soon as a broker answers.</p>
       </Card>
@@ -60,25 +61,26 @@ function Running(): JSX.Element {
           Brokers: brokers.data && up !== brokers.data.length ? <span class="bad">{up} of {brokers.data.length}</span> : count(up),
           Topics: count(data?.topics),
           Partitions: count(data?.partitions),
-          Groups: count(data?.groups),
-          Records: compact(data?.records),
+          "Consumer groups": count(data?.groups),
+          Records: <Count of={data?.records} format={(it) => compact(Number(it))} />,
           Size: bytes(data?.bytes),
         }}
       />
+      <p class="muted">These figures leave out internal topics, and the size counts one replica of each partition.{data?.records?.is_estimate && " ≈ marks an estimate from offsets."}</p>
       {data?.gaps.map((gap) => <div key={gap} class="notice warn">{gap}</div>)}
       <FlowCard />
       <div class="columns">
         <Plot title="Records written" points={past?.rate ?? []} format={rate} />
-        <Plot title="Lag of all groups" points={past?.lag ?? []} format={compact} />
+        <Plot title="Total consumer lag" points={past?.lag ?? []} format={compact} />
       </div>
       <Loaded of={overview}>
         {({ busiest, behind }) => (
           <div class="columns">
-            <Ranking title="Busiest topics" section="topics" rows={busiest} format={rate}>
-              <Empty title="No topics yet">Create one on the page of the <a href={link("topics")}>topics</a>.</Empty>
+            <Ranking title="Busiest topics" section="topics" rows={busiest.map((it) => ({ ...it, shown: rate(it.value) }))}>
+              <Empty title="No topics yet">Create one under <a href={link("topics")}>Topics</a>.</Empty>
             </Ranking>
-            <Ranking title="Groups most behind" section="groups" rows={behind} format={count}>
-              <Empty title="No group has read anything">A group appears here when it commits its first offset.</Empty>
+            <Ranking title="Highest consumer lag" section="groups" rows={behind.map(({ name, lag }) => ({ name, value: Number(lag.records?.value ?? 0), shown: <LagOf of={lag} /> }))}>
+              <Empty title="No committed offsets yet">A consumer group appears here when it commits its first offset.</Empty>
             </Ranking>
           </div>
         )}
@@ -91,21 +93,20 @@ function Running(): JSX.Element {
 interface RankingProps {
   title: string;
   section: string;
-  rows: Ranked[];
-  format: (value: number | null) => string;
+  rows: { name: string; value: number | null; shown: ComponentChildren }[];
   /** Stands in for an empty list. */
   children: ComponentChildren;
 }
 
-function Ranking({ title, section, rows, format, children }: RankingProps): JSX.Element {
+function Ranking({ title, section, rows, children }: RankingProps): JSX.Element {
   return (
     <Card title={title} actions={<a href={link(section)}>All {section}</a>}>
       {rows.length === 0 ? children : (
         <ol class="ranking" aria-label={title}>
-          {rows.map(({ name, value }) => (
+          {rows.map(({ name, value, shown }) => (
             <li key={name}>
               <a href={link(section, name)} title={name}>{name}</a>
-              <span class="numeric">{format(value)}</span>
+              <span class="numeric">{shown}</span>
               <Meter share={(value ?? 0) / (rows[0]?.value || 1)} />
             </li>
           ))}
@@ -142,7 +143,7 @@ function Nodes({ brokers }: { brokers: Reading<BrokerRow[]> }): JSX.Element {
       {quorum && (
         <p class="muted">
           Node {quorum.leader} leads a quorum of {counted(voters.length, "voter")}.
-          {voters.length > 1 && (lag ? ` The slowest has a lag of ${count(lag)}.` : " None lags.")}
+          {voters.length > 1 && (lag ? ` The slowest has a lag of ${count(lag)}.` : " All are caught up.")}
         </p>
       )}
     </Card>

@@ -33,7 +33,7 @@ export const used = (folder: LogFolder): number | null =>
 export function Disk({ of }: { of: LogFolder }): JSX.Element {
   const share = used(of);
   if (of.error) return <span class="bad">{of.error}</span>;
-  if (share === null) return <span class="muted">The broker tells no size.</span>;
+  if (share === null) return <span class="muted">The broker does not report the disk size.</span>;
   return (
     <div class="disk">
       <Meter share={share} tone={share >= FULL ? "bad" : share >= FILLING ? "warn" : ""} />

@@ -9,7 +9,7 @@ import { Table } from "../../ui/table";
 import { Refused, brokerLink, commas, partitionLink } from "./parts";
 
 const PARTITIONS_SHOWN = 6;
-const CURES_SHOWN = 10;
+const COMMANDS_SHOWN = 10;
 
 export function Transactions(): JSX.Element {
   const open = useRead("transactions.open", {}, 3000);
@@ -21,7 +21,7 @@ export function Transactions(): JSX.Element {
           {({ rows, gap }) => (
             <>
               {gap && <Refused of={{ ...gap, message: `Some partitions were not searched: ${gap.message}` }} />}
-              {rows.length ? <Hanging rows={rows} /> : !gap && <p class="muted">No transaction hangs in the topics that you may see.</p>}
+              {rows.length ? <Hanging rows={rows} /> : !gap && <p class="muted">There are no hanging transactions in the topics that you may read.</p>}
             </>
           )}
         </Loaded>
@@ -57,7 +57,7 @@ function Open({ rows }: { rows: OpenTransaction[] }): JSX.Element {
           { title: "Age", numeric: true, value: (it) => it.age_ms, cell: (it) => <span class={(it.age_ms ?? 0) > it.timeout_ms / 2 ? "warn" : ""}>{duration(it.age_ms)}</span> },
           { title: "Timeout", numeric: true, value: (it) => it.timeout_ms, cell: (it) => duration(it.timeout_ms) },
           { title: "Partitions", value: (it) => it.partitions.join(" "), cell: partitions },
-          { title: "Producer", numeric: true, value: (it) => it.producer },
+          { title: "Producer id", numeric: true, value: (it) => it.producer },
           { title: "Coordinator", numeric: true, value: (it) => it.coordinator, cell: (it) => brokerLink(it.coordinator) },
         ]}
       />
@@ -70,7 +70,7 @@ function Open({ rows }: { rows: OpenTransaction[] }): JSX.Element {
 
 function Hanging({ rows }: { rows: HangingTransaction[] }): JSX.Element {
   const producers = [...new Set(rows.map((it) => it.producer))];
-  const cures = producers.length > CURES_SHOWN ? [[]] : producers.map((id) => ["--producer-id", id]);
+  const aborts = producers.length > COMMANDS_SHOWN ? [[]] : producers.map((id) => ["--producer-id", id]);
   return (
     <>
       <div class="notice bad">No coordinator will end these transactions. Consumers with read_committed cannot pass them, and compaction stops at them.</div>
@@ -81,19 +81,19 @@ function Hanging({ rows }: { rows: HangingTransaction[] }): JSX.Element {
         columns={[
           { title: "Partition", value: (it) => `${it.topic}-${it.partition}`, cell: (it) => partitionLink(`${it.topic}-${it.partition}`) },
           { title: "Transactional id", value: (it) => it.id },
-          { title: "Producer", numeric: true, value: (it) => it.producer },
-          { title: "Open from offset", numeric: true, cell: (it) => count(it.start_offset) },
-          { title: "Silent for", numeric: true, value: (it) => it.silent_ms, cell: (it) => duration(it.silent_ms) },
+          { title: "Producer id", numeric: true, value: (it) => it.producer },
+          { title: "Start offset", numeric: true, cell: (it) => count(it.start_offset) },
+          { title: "Since last write", numeric: true, value: (it) => it.silent_ms, cell: (it) => duration(it.silent_ms) },
           { title: "Blocked offsets", numeric: true, value: (it) => it.blocked_offsets, cell: (it) => count(it.blocked_offsets) },
         ]}
       />
       <div class="field">
-        <small class="muted">This aborts them</small>
-        <Code text={cures.map((words) => command("transaction", "abort", ...words, "--execute")).join("\n")} />
+        <small class="muted">To abort them, run</small>
+        <Code text={aborts.map((words) => command("transaction", "abort", ...words, "--execute")).join("\n")} />
       </div>
       {rows.some((it) => it.id === null) && (
         <p class="muted">
-          <Words text="A live transaction looks like this too, if you may not describe its id. So the command spares a producer that has written in the last 15 minutes. If you may describe all ids, add `--force`." />
+          <Words text="A live transaction looks like this too, if you may not describe its id. So the command skips a producer that has written in the last 15 minutes. If you may describe all ids, add `--force`." />
         </p>
       )}
     </>

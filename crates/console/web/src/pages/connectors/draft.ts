@@ -20,7 +20,7 @@ export function fromJson(text: string): Config {
   if (!isObject(json)) throw new Error("The text must be a JSON object.");
   const settings = isObject(json.config) ? { ...(json.name !== undefined && { name: json.name }), ...json.config } : json;
   const plain = ([name, value]: [string, unknown]): [string, string] => {
-    if (typeof value === "object" && !isLosslessNumber(value)) throw new Error(`${name} must be a text, a number or a boolean.`);
+    if (typeof value === "object" && !isLosslessNumber(value)) throw new Error(`${name} must be a string, a number or a boolean.`);
     return [name, String(value)];
   };
   return Object.fromEntries(Object.entries(settings).map(plain));

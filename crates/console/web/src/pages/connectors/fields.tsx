@@ -1,4 +1,4 @@
-// The fields that a plugin's table generates: the required ones, then each group, then room for further settings.
+// The fields that a plugin's table generates: the required and important ones, then each group, then room for further settings.
 import type { ComponentChildren, JSX } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import type { ConnectorForm, ConnectorSetting } from "../../types";
@@ -7,6 +7,12 @@ import { type Config, entries, hasSecretName } from "./draft";
 
 /** A sink needs one of these, although no table calls them required. */
 const SINK_TOPICS = ["topics", "topics.regex"];
+
+/** Nearly every connection needs these, although they have a default or may be empty. */
+const CONNECTION = /^((database|connection|mongodb)\.(port|user|username|password|uri|connection\.string)|aws\.(access\.key\.id|secret\.access\.key))$/;
+
+const isFirst = (it: ConnectorSetting): boolean =>
+  (it.required && it.default_value === null) || it.importance === "HIGH" || SINK_TOPICS.includes(it.name) || CONNECTION.test(it.name);
 
 interface Props {
   form: ConnectorForm;
@@ -24,7 +30,6 @@ export function Fields({ form, config, set, errors, fixed }: Props): JSX.Element
   const remove = (name: string): void => set(Object.fromEntries(entries(config).filter(([it]) => it !== name)));
   const matches = (name: string): boolean => !fixed.includes(name) && name.toLowerCase().includes(search.trim().toLowerCase());
   const settings = [...new Map(form.settings.map((it) => [it.name, it])).values()].filter((it) => matches(it.name));
-  const isFirst = (it: ConnectorSetting): boolean => (it.required && it.default_value === null) || SINK_TOPICS.includes(it.name);
   const others = settings.filter((it) => !isFirst(it));
   const groups = [...new Set(others.map((it) => it.group))].sort((a, b) => Number(a === "Common") - Number(b === "Common"));
   const further = entries(config).filter(([name]) => matches(name) && !form.settings.some((it) => it.name === name));
@@ -55,7 +60,7 @@ export function Fields({ form, config, set, errors, fixed }: Props): JSX.Element
           </Group>
         );
       })}
-      <Group title="Further settings" note={further.length ? `${further.length} set` : "for converters, transforms and clients"} opens={further.length > 0}>
+      <Group title="Additional settings" note={further.length ? `${further.length} set` : "for converters, transforms and clients"} opens={further.length > 0}>
         {further.map(([name, value]) => (
           <div key={name} class="further">
             <Field label={name} type={hasSecretName(form, name) && !isReadable(value) ? "password" : "text"} lines={linesFor(value)} error={errors.get(name)} value={value} set={(value) => set({ ...config, [name]: value })} />

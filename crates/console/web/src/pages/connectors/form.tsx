@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { go, link } from "../../address";
 import { Failed, call, failed, useRead } from "../../api";
 import { counted } from "../../format";
+import { onConnector } from "../../permissions";
 import type { ConnectorCheck } from "../../types";
 import { Form } from "../../ui/action";
 import { Choice, Field } from "../../ui/fields";
@@ -37,7 +38,7 @@ export function Settings({ replaces, stored = {} }: { replaces?: string; stored?
   const run = async (): Promise<string> => {
     const outcome = await call("connectors.save", draft);
     setChecked({ ...outcome, of: config });
-    if (entries(outcome.errors).length) throw new Failed("Connect has stored nothing, because the settings have errors.");
+    if (entries(outcome.errors).length) throw new Failed("Nothing was saved, because the settings have errors.");
     go(link("connectors", replaces ?? config.name?.trim() ?? ""), replaces !== undefined);
     return replaces === undefined ? `Created ${config.name}.` : `Changed ${replaces}.`;
   };
@@ -54,7 +55,7 @@ export function Settings({ replaces, stored = {} }: { replaces?: string; stored?
   const isWhole = !!plugin && !json?.error;
   return (
     <div class="connector-form">
-      <Form submit={replaces === undefined ? "Create" : "Save"} command={commandFor(replaces === undefined ? "create" : "apply", config, table)} disabled={!isWhole} run={run}>
+      <Form submit={replaces === undefined ? "Create" : "Save"} command={commandFor(replaces === undefined ? "create" : "apply", config, table)} disabled={!isWhole} needs={onConnector("ALTER_CONFIGS", replaces ?? config.name?.trim() ?? "")} run={run}>
         <div class="row" role="group" aria-label="View">
           <button type="button" aria-pressed={!json} disabled={!!json?.error} onClick={() => setJson(undefined)}>Form</button>
           <button type="button" aria-pressed={!!json} onClick={() => setJson(json ?? { text: JSON.stringify(config, null, 2) })}>JSON</button>
@@ -73,8 +74,8 @@ export function Settings({ replaces, stored = {} }: { replaces?: string; stored?
           </>
         )}
         <div class="row">
-          <button type="button" disabled={!isWhole || checking === "busy"} onClick={check}>{checking === "busy" ? "Checking…" : "Check settings"}</button>
-          <small class="muted">The plugin may log in at the address in its settings, or else at its default address.</small>
+          <button type="button" disabled={!isWhole || checking === "busy"} onClick={check}>{checking === "busy" ? "Validating…" : "Validate"}</button>
+          <small class="muted">To validate them, the plugin may connect to the configured address, or to its default one.</small>
         </div>
         {checking instanceof Failed && <Problem error={checking} />}
         {last && (errors.length > 0 || last.of === config) && (

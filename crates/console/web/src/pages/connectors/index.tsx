@@ -4,6 +4,7 @@ import { useAbout } from "../../about";
 import { link } from "../../address";
 import { useRead } from "../../api";
 import { count } from "../../format";
+import { onConnector } from "../../permissions";
 import type { ConnectorRow } from "../../types";
 import { Action } from "../../ui/action";
 import { Badge, Page } from "../../ui/layout";
@@ -38,7 +39,7 @@ export function Connectors({ path: [name] }: { path: string[] }): JSX.Element {
 function List(): JSX.Element {
   const connectors = useRead("connectors.list", {}, REFRESH_MS);
   return (
-    <Page title="Connectors" actions={connectors.data && <Action label="Create connector" tone="primary"><Settings /></Action>}>
+    <Page title="Connectors" actions={connectors.data && <Action label="Create connector" tone="primary" needs={onConnector("ALTER_CONFIGS", "")}><Settings /></Action>}>
       <Loaded of={connectors}>
         {(rows) => <Table name="connectors" rows={rows} columns={COLUMNS} search empty="Create one to copy records between Kafka and another system." />}
       </Loaded>

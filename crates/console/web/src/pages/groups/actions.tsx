@@ -4,9 +4,12 @@ import { useState } from "preact/hooks";
 import { go, link } from "../../address";
 import { call, useRead } from "../../api";
 import { command, counted } from "../../format";
+import { onTopic } from "../../permissions";
 import type { GroupDetails, ResetRow, ResetTarget } from "../../types";
 import { Form } from "../../ui/action";
+import { countColumn } from "../../ui/counts";
 import { Choice, Field } from "../../ui/fields";
+import { usePartitions } from "../../ui/numbers";
 import { Loaded } from "../../ui/states";
 import { type Column, Table } from "../../ui/table";
 import { long } from "./cells";
@@ -16,15 +19,15 @@ interface Props {
   group: GroupDetails;
 }
 
-const WAYS = [["earliest", "The first record"], ["latest", "The end"], ["time", "A time"], ["offset", "An offset"], ["shift", "Forward or back"]] as const;
+const WAYS = [["earliest", "Earliest"], ["latest", "Latest"], ["time", "Timestamp"], ["offset", "Specific offset"], ["shift", "Shift by"]] as const;
 type Way = (typeof WAYS)[number][0];
 
 const PREVIEW: Column<ResetRow>[] = [
   { title: "Topic", value: (it) => it.topic },
   { title: "Partition", value: (it) => it.partition },
-  long("Now", (it) => it.current),
-  long("Afterwards", (it) => it.new),
-  long("Lag afterwards", (it) => it.lag),
+  long("Current offset", (it) => it.current),
+  long("New offset", (it) => it.new),
+  countColumn("New lag", (it) => it.lag),
 ];
 
 /** A command about a group. A name that looks like an option comes last, behind `--`. */
@@ -53,33 +56,33 @@ function StopFirst({ group: { members } }: Pick<Props, "group">): JSX.Element | 
 
 export function Reset({ name, group }: Props): JSX.Element {
   const [topic, setTopic] = useState("");
-  const [partitions, setPartitions] = useState("");
+  const [partitions, partitionField] = usePartitions();
   const [way, setWay] = useState<Way>("earliest");
   const [text, setText] = useState("");
   const [to, ...option] = target(way, text.trim());
-  const list = topic && partitions.replace(/\s*,\s*/g, ",").trim();
-  const isList = /^(\d+(,\d+)*)?$/.test(list);
+  const list = topic && partitions?.join();
   const selection = list ? `${topic}:${list}` : topic || null;
-  const input = to && isList ? { group: name, topic: selection, to } : null;
+  const input = to && (partitions || !topic) ? { group: name, topic: selection, to } : null;
   const preview = useRead("groups.preview_reset", input, 3000);
-  const error = text && !to ? "Give a whole number." : null;
+  const error = text && !to ? "Enter a whole number." : null;
   const run = async (): Promise<string> => {
     const rows = input ? await call("groups.reset", input) : [];
     return `Reset ${counted(rows.length, "offset")}.`;
   };
   const line = about("reset-offsets", name, ...(selection ? ["--topic", selection] : ["--all-topics"]), ...option, "--execute");
+  const needs = (topic ? [topic] : group.topics.map((it) => it.topic)).map((it) => onTopic("READ", it));
   return (
-    <Form submit="Reset" command={line} disabled={!preview.data || group.members.length > 0} run={run}>
+    <Form submit="Reset" command={line} needs={needs} disabled={!preview.data || group.members.length > 0} run={run}>
       <StopFirst group={group} />
       <div class="fields">
         <Choice label="Topic" value={topic} set={setTopic} options={[["", "All topics"], ...group.topics.map((it) => it.topic)]} />
-        {topic && <Field label="Partitions" value={partitions} set={setPartitions} placeholder="All" hint="For example 0,2" error={isList ? null : "Give numbers with commas, as in 0,2."} />}
+        {topic && partitionField}
       </div>
       <div class="fields">
-        <Choice label="Move to" value={way} set={(way) => (setWay(way), setText(""))} options={WAYS} />
+        <Choice label="Reset to" value={way} set={(way) => (setWay(way), setText(""))} options={WAYS} />
         {way === "time" && <Field label="Time" type="datetime-local" value={text} set={setText} hint="In your time zone" />}
         {way === "offset" && <Field label="Offset" value={text} set={setText} error={error} />}
-        {way === "shift" && <Field label="Records" value={text} set={setText} error={error} hint="A minus moves back" />}
+        {way === "shift" && <Field label="Records" value={text} set={setText} error={error} hint="A negative number moves back" />}
       </div>
       {input ? (
         <Loaded of={preview}>{(rows) => <Table name="changes" rows={rows} columns={PREVIEW} empty="Choose another topic." />}</Loaded>
@@ -99,7 +102,7 @@ export function Delete({ name, group }: Props): JSX.Element {
   return (
     <Form submit="Delete" command={about("delete", name)} confirm={name} disabled={group.members.length > 0} run={run}>
       <StopFirst group={group} />
-      <p>This deletes the group and its offsets. A consumer that joins later begins where its <code>auto.offset.reset</code> says.</p>
+      <p>This deletes the group and its offsets. A consumer that joins later starts according to its <code>auto.offset.reset</code>.</p>
     </Form>
   );
 }
@@ -111,7 +114,7 @@ export function DeleteOffsets({ group, topic }: { group: string; topic: string }
   };
   return (
     <Form submit="Delete" command={about("delete-offsets", group, "--topic", topic)} confirm={topic} run={run}>
-      <p>The group forgets its place in this topic, which then adds nothing to its lag. The records stay.</p>
+      <p>This deletes the group's committed offsets in this topic. The records stay.</p>
     </Form>
   );
 }

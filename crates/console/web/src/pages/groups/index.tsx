@@ -3,11 +3,12 @@ import type { JSX } from "preact";
 import { useRead } from "../../api";
 import { count, rate } from "../../format";
 import type { GroupList, GroupRow } from "../../types";
+import { Count, Estimates, LAG, sum } from "../../ui/counts";
 import { Gaps } from "../../ui/gaps";
 import { Figures, Page } from "../../ui/layout";
 import { Loaded } from "../../ui/states";
 import { type Column, Table } from "../../ui/table";
-import { State, long, named } from "./cells";
+import { State, named } from "./cells";
 import { Group } from "./group";
 
 /** A row names so many of its topics. */
@@ -23,10 +24,10 @@ const topics = ({ topics }: GroupRow): JSX.Element => (
 const COLUMNS: Column<GroupRow>[] = [
   { title: "Name", value: (it) => it.name, cell: (it) => named("groups", it.name) },
   { title: "State", value: (it) => it.state, cell: (it) => <State of={it.state} /> },
-  long("Lag", (it) => it.lag),
+  LAG,
   { title: "Rate", numeric: true, value: (it) => it.rate, cell: (it) => <span class={it.rate ? "" : "muted"}>{rate(it.rate)}</span> },
   { title: "Members", numeric: true, value: (it) => it.members },
-  { title: "Kind", value: (it) => it.kind },
+  { title: "Type", value: (it) => it.kind },
   { title: "Topics", value: (it) => it.topics.join(" "), cell: topics },
 ];
 
@@ -36,22 +37,23 @@ export function Groups({ path: [name, tab] }: { path: string[] }): JSX.Element {
 
 function All(): JSX.Element {
   const list = useRead("groups.list", {}, 2000);
-  return <Page title="Groups"><Loaded of={list}>{(list) => <List {...list} />}</Loaded></Page>;
+  return <Page title="Consumer groups"><Loaded of={list}>{(list) => <List {...list} />}</Loaded></Page>;
 }
 
 function List({ groups, gaps }: GroupList): JSX.Element {
   const figures = {
     Groups: count(groups.length),
     "With members": count(groups.filter((it) => it.members > 0).length),
-    "With lag": count(groups.filter((it) => Number(it.lag) > 0).length),
-    "Total lag": count(String(groups.reduce((sum, it) => sum + BigInt(it.lag ?? 0), 0n))),
+    "With lag": count(groups.filter((it) => Number(it.lag.records?.value) > 0).length),
+    "Total lag": <Count of={sum(groups.map((it) => it.lag.records))} />,
   };
-  const empty = <>You may see no group so far. To start one, run <code>headwater consume TOPIC --group my-group</code></>;
+  const empty = <>There is no consumer group that you may describe. To start one, run <code>headwater consume TOPIC --group my-group</code></>;
   return (
     <>
       <Gaps of={gaps} />
       {groups.length > 0 && <Figures of={figures} />}
       <Table name="groups" rows={groups} columns={COLUMNS} id={(it) => it.name} search empty={empty} />
+      <Estimates of={groups.map((it) => it.lag.records)} />
     </>
   );
 }

@@ -5,6 +5,7 @@ import { useAbout } from "../../about";
 import { go, link } from "../../address";
 import { Failed, call, failed } from "../../api";
 import { command, quote } from "../../format";
+import { onSubject } from "../../permissions";
 import type { SchemaDraft, SchemaReference, SchemaVerdict, SchemaVersion } from "../../types";
 import { Form } from "../../ui/action";
 import { Check, Choice, Field } from "../../ui/fields";
@@ -19,7 +20,7 @@ const LEVELS: Record<string, string> = {
   FORWARD_TRANSITIVE: "All earlier versions read the records of a new version. Upgrade producers first.",
   FULL: "A new version and the version before it read each other's records.",
   FULL_TRANSITIVE: "A new version and all earlier versions read each other's records.",
-  NONE: "The registry takes any new version.",
+  NONE: "The registry accepts any new version.",
 };
 
 const written = (it: SchemaReference): string => `${it.name}=${it.subject}:${it.version}`;
@@ -50,10 +51,10 @@ export function Register({ base }: { base?: SchemaVersion }): JSX.Element {
     const { id } = await call("schemas.register", draft).catch(async (error: Failed) => {
       // The check gives the reasons one by one.
       const outcome = error.status === 409 && (await check());
-      throw outcome && "messages" in outcome && outcome.messages.length ? new Failed("The registry has refused the schema.") : error;
+      throw outcome && "messages" in outcome && outcome.messages.length ? new Failed("The registry rejected the schema.") : error;
     });
     go(link("schemas", subject));
-    return `${subject} has the schema with the id ${id}.`;
+    return `${subject} has the schema with id ${id}.`;
   };
   const options = ["--type", kind.toLowerCase(), ...lines.map((line) => `--reference=${line}`)];
   // A line of the schema must not end the shell's here-document.
@@ -62,13 +63,13 @@ export function Register({ base }: { base?: SchemaVersion }): JSX.Element {
   const line = `${command("schema", "register", ...options, ...positional(subject), "-")} <<'${end}'\n${schema}\n${end}`;
   return (
     <div class="register">
-      <Form submit="Register" command={line} disabled={!isWhole} run={run}>
+      <Form submit="Register" command={line} disabled={!isWhole} needs={subject ? onSubject("WRITE", subject) : []} run={run}>
         <div class="fields">
           {!base && <Field label="Subject" hint="orders-value is for the values of the topic orders." value={subject} set={setSubject} required />}
           <Choice label="Type" value={kind} set={setKind} options={KINDS.map((it) => [it.name, it.title] as const)} />
         </div>
         <Field label="Schema" lines={10} value={schema} set={setSchema} required />
-        <Field label="References" lines={2} placeholder="money.proto=money:1" hint="The schemas that this one uses, one on each line." error={wrong && `Write NAME=SUBJECT:VERSION in place of ${wrong}`} value={used} set={setUsed} />
+        <Field label="References" lines={2} placeholder="money.proto=money:1" hint="The schemas that this one uses, one on each line." error={wrong && `Write NAME=SUBJECT:VERSION instead of ${wrong}`} value={used} set={setUsed} />
         <div class="row"><button type="button" disabled={!isWhole} onClick={check}>Check compatibility</button></div>
         {checked?.of === JSON.stringify(draft) && <Verdict of={checked.outcome} />}
       </Form>
@@ -80,7 +81,7 @@ function Verdict({ of }: { of: SchemaVerdict | Failed }): JSX.Element {
   if (of instanceof Failed) return <Problem error={of} />;
   return (
     <div class={`notice ${of.is_compatible ? "good" : "bad"}`} role="status">
-      <strong>The subject would {of.is_compatible ? "take" : "refuse"} this schema.</strong>
+      <strong>This schema is {of.is_compatible ? "" : "not "}compatible.</strong>
       {of.messages.length > 0 && <ul>{of.messages.map((it, index) => <li key={index}>{it}</li>)}</ul>}
     </div>
   );
@@ -94,7 +95,7 @@ export function SetLevel({ subject, current }: { subject: string | null; current
   const line = level ? `curl -X PUT -H 'Content-Type: application/json' -d ${body} ${url}` : `curl -X DELETE ${url}`;
   const run = async (): Promise<string> => {
     await call("schemas.set_level", { subject, level: level || null });
-    return `${subject ?? "The registry"} has the ${level ? `level ${level}` : "default level"}.`;
+    return `${subject ?? "The registry"} now uses ${level ? `${level} compatibility` : "the default compatibility"}.`;
   };
   const removal = subject !== null && current ? [["", "The registry's default"] as const] : [];
   return (
@@ -115,8 +116,8 @@ export function Delete({ subject }: { subject: string }): JSX.Element {
   };
   return (
     <Form submit="Delete" command={`curl -X DELETE ${urls.map(quote).join(" ")}`} confirm={subject} run={run}>
-      <p>This deletes all versions. {isPermanent ? "Consumers can no longer read the records that use these schemas." : "Consumers still find the schemas by their ids."}</p>
-      <Check label="Delete the schemas for good" value={isPermanent} set={setPermanent} />
+      <p>This deletes all versions. {isPermanent ? "Consumers can no longer read the records that use these schemas." : "Consumers can still look up the schemas by id (soft delete)."}</p>
+      <Check label="Delete permanently (hard delete)" value={isPermanent} set={setPermanent} />
     </Form>
   );
 }

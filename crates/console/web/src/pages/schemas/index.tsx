@@ -4,6 +4,7 @@ import { useAbout } from "../../about";
 import { link } from "../../address";
 import { useRead } from "../../api";
 import { count } from "../../format";
+import { onSubject } from "../../permissions";
 import type { SchemaSubjects } from "../../types";
 import { Action } from "../../ui/action";
 import { Figures, Page } from "../../ui/layout";
@@ -24,7 +25,7 @@ function Subjects(): JSX.Element {
   const subjects = useRead("schemas.list", {});
   const actions = subjects.data && (
     <>
-      <Action label="Set default level"><SetLevel subject={null} current={subjects.data.level} /></Action>
+      <Action label="Set default compatibility" needs={onSubject("ALTER_CONFIGS", "")}><SetLevel subject={null} current={subjects.data.level} /></Action>
       <Action label="Register schema" tone="primary"><Register /></Action>
     </>
   );

@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import { useMemo } from "preact/hooks";
 import { link, useParam } from "../../address";
 import { useRead } from "../../api";
+import { onSubject } from "../../permissions";
 import type { SchemaReference, SchemaSubject, SchemaVersion } from "../../types";
 import { Action } from "../../ui/action";
 import { Choice } from "../../ui/fields";
@@ -25,9 +26,9 @@ export function Subject({ name }: { name: string }): JSX.Element {
   const version = useRead("schemas.version", subject.data && number ? { subject: name, version: number } : null);
   const actions = subject.data && (
     <>
-      {version.data && <Action label="New version" tone="primary"><Register base={version.data} /></Action>}
-      <Action label="Set level"><SetLevel subject={name} current={subject.data.has_own_level ? subject.data.level : null} /></Action>
-      <Action label="Delete" title={`Delete ${name}`} tone="danger"><Delete subject={name} /></Action>
+      {version.data && <Action label="New version" tone="primary" needs={onSubject("WRITE", name)}><Register base={version.data} /></Action>}
+      <Action label="Set compatibility" needs={onSubject("ALTER_CONFIGS", name)}><SetLevel subject={name} current={subject.data.has_own_level ? subject.data.level : null} /></Action>
+      <Action label="Delete" title={`Delete ${name}`} tone="danger" needs={onSubject("DELETE", name)}><Delete subject={name} /></Action>
     </>
   );
   return (

@@ -44,7 +44,7 @@ export function Differences({ from, to }: { from: SchemaVersion; to: SchemaVersi
     <>
       <p class="muted">
         From version {from.version} to version {to.version}: {counted(marked("+"), "line")} added, {count(marked("-"))} removed.
-        {lines.length > DIFF_LINES_MAX && ` Only the first ${count(DIFF_LINES_MAX)} lines show.`}
+        {lines.length > DIFF_LINES_MAX && ` Only the first ${count(DIFF_LINES_MAX)} lines are shown.`}
       </p>
       <pre class="differences">
         {lines.slice(0, DIFF_LINES_MAX).map((line, index) => {

@@ -1,9 +1,10 @@
-// The ACLs. A preset gives all the rights that one kind of client needs.
+// The ACLs. A preset gives all the permissions that one kind of client needs.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { link } from "../../address";
 import { call, useRead } from "../../api";
 import { command, counted } from "../../format";
+import { onCluster } from "../../permissions";
 import type { AclEntry } from "../../types";
 import { Action, Form } from "../../ui/action";
 import { Check, Choice, Field } from "../../ui/fields";
@@ -27,7 +28,7 @@ const PRESETS: Record<string, [string, Record<string, string[]>]> = {
   producer: ["Producer", { topic: ["write", "describe"] }],
   consumer: ["Consumer", { topic: ["read", "describe"], group: ["read"] }],
   transactional: ["Transactional producer", { topic: ["write", "describe"], "transactional-id": ["write", "describe"] }],
-  observer: ["Observer: sees all but records", { cluster: ["describe", "describe-configs"], topic: ["describe", "describe-configs"], group: ["describe"], "transactional-id": ["describe"] }],
+  observer: ["Observer (metadata only)", { cluster: ["describe", "describe-configs"], topic: ["describe", "describe-configs"], group: ["describe"], "transactional-id": ["describe"] }],
 };
 
 /** One line of `headwater acl`. The operation may be a list with commas. */
@@ -47,11 +48,11 @@ export function Acls(): JSX.Element {
 
 function NoAuthorizer(): JSX.Element {
   return (
-    <Card title="This cluster checks no ACLs">
-      <p>It has no authorizer, so each client may do everything. To turn one on, add these settings to every node, and restart the nodes one by one.</p>
+    <Card title="ACLs are not enabled">
+      <p>It has no authorizer, so every client has full access. To enable one, add these settings to every node, and restart the nodes one by one.</p>
       <Code text={AUTHORIZER} />
       <p class="muted">
-        The cluster then refuses all that no ACL allows. So name yourself and the nodes' own logins in <code>super.users</code>, with semicolons between them.
+        The cluster then denies everything that no ACL allows. So list your own principal and those of the nodes in <code>super.users</code>, separated by semicolons.
         Clients need a listener with SASL or with certificates, or they all count as <code>User:ANONYMOUS</code>.
       </p>
     </Card>
@@ -70,16 +71,16 @@ function List({ entries, operations }: { entries: AclEntry[]; operations: Record
       name="ACLs"
       rows={entries}
       id={(it) => JSON.stringify(it)}
-      search={<Action label="Add ACLs" tone="primary"><Add operations={operations} /></Action>}
-      empty="Only super users may do anything, unless allow.everyone.if.no.acl.found is set. Add an ACL to give a user a right."
+      search={<Action label="Add ACLs" tone="primary" needs={onCluster("ALTER")}><Add operations={operations} /></Action>}
+      empty="Only super users have access, unless allow.everyone.if.no.acl.found is set. Add an ACL to grant a user a permission."
       columns={[
         { title: "Principal", value: (it) => it.principal },
         { title: "Permission", value: (it) => (it.denies ? "deny" : "allow"), cell: (it) => <Badge tone={it.denies ? "bad" : "good"}>{it.denies ? "deny" : "allow"}</Badge> },
         { title: "Operation", value: (it) => it.operation },
-        { title: "Type", value: (it) => it.kind },
-        { title: "Name", value: (it) => it.name, cell: resource },
+        { title: "Resource type", value: (it) => it.kind },
+        { title: "Resource name", value: (it) => it.name, cell: resource },
         { title: "Host", value: (it) => (it.host === "*" ? "any" : it.host) },
-        { title: "Actions", numeric: true, cell: (it) => <Action label="Remove" title="Remove one ACL" tone="danger"><Remove entry={it} /></Action> },
+        { title: "Actions", numeric: true, cell: (it) => <Action label="Remove" title="Remove ACL" tone="danger" needs={onCluster("ALTER")}><Remove entry={it} /></Action> },
       ]}
     />
   );
@@ -119,15 +120,15 @@ function Add({ operations }: { operations: Record<string, string[]> }): JSX.Elem
     <Form submit="Add" command={grants.map(([kind, all]) => line("add", entry(kind, all.join(",") || "OPERATIONS"))).join("\n")} disabled={!isComplete} run={run}>
       <div class="fields">
         <Field label="Principal" value={who} set={setWho} placeholder="User:alice" hint="User:* is everyone." />
-        <Choice label="Rights of" value={preset} set={setPreset} options={[...Object.entries(PRESETS).map(([name, [title]]) => [name, title] as const), ["custom", "Your own choice"]]} />
+        <Choice label="Preset" value={preset} set={setPreset} options={[...Object.entries(PRESETS).map(([name, [title]]) => [name, title] as const), ["custom", "Custom"]]} />
       </div>
       {isCustom && (
         <>
-          <Choice label="Type of resource" value={kind} set={setKind} options={Object.entries(KINDS)} />
+          <Choice label="Resource type" value={kind} set={setKind} options={Object.entries(KINDS)} />
           <div class="row" role="group" aria-label="Operations">
             {offered.map((it) => <Check key={it} label={it} value={chosen.includes(it)} set={(isOn) => setChosen(isOn ? [...chosen, it] : chosen.filter((other) => other !== it))} />)}
           </div>
-          <Check label="Deny instead. This wins over each ACL that allows." value={denies} set={setDenies} />
+          <Check label="Deny instead. A deny overrides every allow." value={denies} set={setDenies} />
         </>
       )}
       {named.length > 0 && (
@@ -146,7 +147,7 @@ function Add({ operations }: { operations: Record<string, string[]> }): JSX.Elem
 function Remove({ entry }: { entry: AclEntry }): JSX.Element {
   const run = async (): Promise<string> => {
     await call("acls.remove", entry);
-    return `Removed one ACL of ${entry.principal}.`;
+    return `Removed an ACL of ${entry.principal}.`;
   };
   return (
     <Form submit="Remove" confirm={entry.principal} command={line("remove", entry)} run={run}>

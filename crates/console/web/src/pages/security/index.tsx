@@ -1,4 +1,4 @@
-// Users, their rights and their quotas.
+// Users, their permissions and their quotas.
 import type { JSX } from "preact";
 import { Page, Tabs } from "../../ui/layout";
 import { Empty } from "../../ui/states";

@@ -3,6 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { call, useRead } from "../../api";
 import { bytes, command, rate } from "../../format";
+import { onCluster } from "../../permissions";
 import type { Quota } from "../../types";
 import { Action, Form } from "../../ui/action";
 import { Choice, Field } from "../../ui/fields";
@@ -10,14 +11,15 @@ import { Loaded } from "../../ui/states";
 import { Table } from "../../ui/table";
 
 const KINDS: Record<string, string> = { user: "User", "client-id": "Client id", ip: "IP address" };
+const NEEDS = onCluster("ALTER_CONFIGS");
 const perSecond = (value: number): string => `${bytes(value)}/s`;
 
 const LIMITS = [
-  { name: "producer_byte_rate", title: "Produce", unit: "bytes a second", format: perSecond },
-  { name: "consumer_byte_rate", title: "Consume", unit: "bytes a second", format: perSecond },
+  { name: "producer_byte_rate", title: "Produce", unit: "bytes per second", format: perSecond },
+  { name: "consumer_byte_rate", title: "Consume", unit: "bytes per second", format: perSecond },
   { name: "request_percentage", title: "Request time", unit: "percent of one thread", format: (value: number) => `${value}%` },
-  { name: "controller_mutation_rate", title: "Partition changes", unit: "partitions made or deleted a second", format: rate },
-  { name: "connection_creation_rate", title: "Connections", unit: "new ones a second", format: rate, isOfAddress: true },
+  { name: "controller_mutation_rate", title: "Controller mutations", unit: "partitions created or deleted per second", format: rate },
+  { name: "connection_creation_rate", title: "Connections", unit: "new connections per second", format: rate, isOfAddress: true },
 ];
 
 const parts = (entity: Quota["entity"]): [string, string | null][] => Object.entries(entity).toReversed().map(([kind, name]) => [kind, name ?? null]);
@@ -37,8 +39,8 @@ export function Quotas(): JSX.Element {
           name="quotas"
           rows={quotas}
           id={(it) => JSON.stringify(it.entity)}
-          search={<Action label="Set a quota" tone="primary"><Edit all={quotas} /></Action>}
-          empty="No client is limited. A quota slows a client down when it asks a broker for too much."
+          search={<Action label="Set a quota" tone="primary" needs={NEEDS}><Edit all={quotas} /></Action>}
+          empty="A quota throttles a client that exceeds it."
           columns={[
             { title: "Clients", value: (it) => label(it.entity) },
             ...LIMITS.map(({ name, title, format }) => ({
@@ -52,8 +54,8 @@ export function Quotas(): JSX.Element {
               numeric: true,
               cell: (it) => (
                 <div class="row end">
-                  <Action label="Change" title={`Change the quota of ${label(it.entity)}`}><Edit all={quotas} old={it} /></Action>
-                  <Action label="Remove" title={`Remove the quota of ${label(it.entity)}`} tone="danger"><Remove old={it} /></Action>
+                  <Action label="Change" title={`Change the quota of ${label(it.entity)}`} needs={NEEDS}><Edit all={quotas} old={it} /></Action>
+                  <Action label="Remove" title={`Remove the quota of ${label(it.entity)}`} tone="danger" needs={NEEDS}><Remove old={it} /></Action>
                 </div>
               ),
             },
@@ -99,7 +101,7 @@ function Edit(props: { all: Quota[]; old?: Quota }): JSX.Element {
         <div class="fields">
           <Choice label="Applies to" value={kinds} set={setKinds} options={[["user", "A user"], ["client-id", "A client id"], ["user client-id", "A client id of a user"], ["ip", "An IP address"]]} />
           {kinds.split(" ").map((kind) => (
-            <Field key={kind} label={KINDS[kind] ?? kind} value={names[kind] ?? ""} set={(name) => setNames({ ...names, [kind]: name })} placeholder="<default>" hint="Empty means each one without a quota of its own." />
+            <Field key={kind} label={KINDS[kind] ?? kind} value={names[kind] ?? ""} set={(name) => setNames({ ...names, [kind]: name })} placeholder="<default>" hint="Leave it empty to set the default quota." />
           ))}
         </div>
       )}
@@ -112,11 +114,11 @@ function Edit(props: { all: Quota[]; old?: Quota }): JSX.Element {
             set={(text) => setTexts({ ...texts, [name]: text })}
             placeholder="No limit"
             hint={`In ${unit}${name.endsWith("byte_rate") ? ", such as 10MiB" : ""}.`}
-            error={Number.isNaN(limits[name]) ? "Give a number above 0." : null}
+            error={Number.isNaN(limits[name]) ? "Enter a number above 0." : null}
           />
         ))}
       </div>
-      <p class="muted">Each broker applies the limits by itself.</p>
+      <p class="muted">Each broker enforces the limits separately.</p>
     </Form>
   );
 }

@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { link } from "../../address";
 import { call, useRead } from "../../api";
 import { command } from "../../format";
+import { onCluster } from "../../permissions";
 import { Action, Form } from "../../ui/action";
 import { Field } from "../../ui/fields";
 import { Badge } from "../../ui/layout";
@@ -21,19 +22,19 @@ export function Users(): JSX.Element {
           name="users"
           rows={users}
           id={(it) => it.name}
-          search={<Action label="Create user" tone="primary"><Password taken={users.map((it) => it.name)} /></Action>}
+          search={<Action label="Create user" tone="primary" needs={onCluster("ALTER")}><Password taken={users.map((it) => it.name)} /></Action>}
           empty="The cluster stores no SCRAM passwords. Users of PLAIN, OAuth or certificates do not appear here."
           columns={[
             { title: "User", value: (it) => it.name },
             { title: "Mechanisms", cell: (it) => <div class="row">{it.mechanisms.map((name) => <Badge key={name}>{name}</Badge>)}</div> },
-            { title: "Rights", cell: (it) => <a href={`${link("security", "acls")}?${new URLSearchParams({ "ACLs.search": `User:${it.name}` })}`}>ACLs</a> },
+            { title: "Permissions", cell: (it) => <a href={`${link("security", "acls")}?${new URLSearchParams({ "ACLs.search": `User:${it.name}` })}`}>ACLs</a> },
             {
               title: "Actions",
               numeric: true,
               cell: ({ name }) => (
                 <div class="row end">
-                  <Action label="Set password" title={`Set the password of ${name}`}><Password user={name} /></Action>
-                  <Action label="Delete" title={`Delete user ${name}`} tone="danger"><Delete name={name} /></Action>
+                  <Action label="Set password" title={`Set the password of ${name}`} needs={onCluster("ALTER")}><Password user={name} /></Action>
+                  <Action label="Delete" title={`Delete user ${name}`} tone="danger" needs={onCluster("ALTER")}><Delete name={name} /></Action>
                 </div>
               ),
             },
@@ -55,7 +56,7 @@ function Password({ user, taken = [] }: { user?: string; taken?: string[] }): JS
   };
   return (
     <Form submit={user ? "Set password" : "Create"} command={command("user", "set", "--password-file", "-", ...plain(name || "NAME"))} disabled={!name || isTaken || !password || password !== again} run={run}>
-      {!user && <Field label="Name" value={name} set={setName} error={isTaken ? "This user exists already." : null} hint="Without User: in front. A new user has no rights until an ACL gives some." />}
+      {!user && <Field label="Name" value={name} set={setName} error={isTaken ? "This user already exists." : null} hint="Without the User: prefix. A new user has no permissions until you add ACLs." />}
       <div class="fields">
         <Field label="Password" type="password" autocomplete="new-password" value={password} set={setPassword} hint="For SCRAM-SHA-256 and SCRAM-SHA-512." />
         <Field label="Repeat the password" type="password" autocomplete="new-password" value={again} set={setAgain} error={password.startsWith(again) ? null : "The passwords differ."} />

@@ -52,7 +52,7 @@ export function Catalogue({ sources, queries, insert }: SqlCatalogue & { insert:
       <input type="search" aria-label="Search the catalogue" placeholder="Search" value={search} onInput={(event) => setSearch(event.currentTarget.value)} />
       <List title="Streams" of={found.filter((it) => !it.is_table)} entry={source} />
       <List title="Tables" of={found.filter((it) => it.is_table)} entry={source} />
-      <List title="Queries" of={queries.filter((it) => matches(it.id))} entry={query} />
+      <List title="Persistent queries" of={queries.filter((it) => matches(it.id))} entry={query} />
       {mayChange && buttons({ "New stream": "CREATE STREAM name (id STRING KEY, total DOUBLE)\n  WITH (kafka_topic = 'topic', value_format = 'JSON');" })}
     </section>
   );

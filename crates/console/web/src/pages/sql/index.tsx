@@ -75,12 +75,12 @@ function Workplace(): JSX.Element {
           <button type="button" class="primary" disabled={!chosen.text.trim()} onClick={begin}>{chosen.isSelection ? "Run selection" : "Run"}</button>
           <button type="button" disabled={!run?.isRunning} onClick={stop}>Stop</button>
           <Choice label="Read from" value={from} set={setFrom} options={[["earliest", "Earliest"], ["latest", "Latest"]]} />
-          <small class="muted">Ctrl+Enter runs. Ctrl+Space completes.{useAbout().is_read_only && " Only statements that change nothing run here."}</small>
+          <small class="muted">Ctrl+Enter runs. Ctrl+Space completes.{useAbout().is_read_only && " Only read-only statements run here."}</small>
         </div>
         <Results run={run} show={(line, column) => handle.current?.show(line, column)} />
         {chosen.text.trim() && (
           <div class="field command">
-            <small class="muted">The same on the command line</small>
+            <small class="muted">Equivalent command</small>
             <Code text={commandFor(chosen.text, from)} />
           </div>
         )}

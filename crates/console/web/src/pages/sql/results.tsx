@@ -55,10 +55,10 @@ export function Results({ run, show }: { run?: Run; show: (line: number, column:
 
 function summary({ rows, count: all, isLive, isCut }: Result, columns: SqlColumn[]): string {
   const key = columns.filter((it) => it.is_key).map((it) => it.name).join(", ");
-  const wide = columns.length > COLUMNS_MAX ? ` Only the first ${COLUMNS_MAX} columns show.` : "";
+  const wide = columns.length > COLUMNS_MAX ? ` Only the first ${COLUMNS_MAX} columns are shown.` : "";
   if (key) return `${counted(rows.length, "row")} by ${key}, after ${counted(all, "change")}.${isCut ? " Rows that changed earlier are left out." : ""}${wide}`;
   if (isLive) return `${isCut ? `The newest ${count(rows.length)} of ` : ""}${counted(all, "row")}, the newest first.${wide}`;
-  return (isCut ? `Only the first ${count(rows.length)} rows show. The command line prints all.` : `${counted(all, "row")}.`) + wide;
+  return (isCut ? `Only the first ${count(rows.length)} rows are shown. The command line prints all.` : `${counted(all, "row")}.`) + wide;
 }
 
 function Rows({ of, columns, waits }: { of: Result; columns: SqlColumn[]; waits: boolean }): JSX.Element {
@@ -69,7 +69,7 @@ function Rows({ of, columns, waits }: { of: Result; columns: SqlColumn[]; waits:
     const value = ({ cells }: SqlRow): string | number | null | undefined => (numeric && cells[at] ? Number(cells[at]) : cells[at]);
     return { title: name, numeric, value, cell: (row) => <Cell text={row.cells[at] ?? null} isDeleted={row.is_deleted} /> };
   });
-  const empty = waits ? "The query waits for records. To see old ones, read from the earliest." : "The statement has found none.";
+  const empty = waits ? "Waiting for records. To see existing ones, set “Read from” to Earliest." : "The statement returned no rows.";
   return (
     <>
       {rows.length > 0 && <p class="muted">{summary(of, columns)}</p>}

@@ -1,19 +1,25 @@
-// The dialogs that create, grow and delete a topic.
+// The dialogs that create, grow, empty and delete a topic.
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 import { go, link } from "../../address";
 import { call, useRead } from "../../api";
 import { command, counted } from "../../format";
-import type { TopicRow } from "../../types";
+import { onTopic } from "../../permissions";
+import type { EmptyRow, TopicRow } from "../../types";
 import { Form } from "../../ui/action";
+import { Count } from "../../ui/counts";
 import { Choice, Field } from "../../ui/fields";
+import { partitionOption, usePartitions } from "../../ui/numbers";
+import { Loaded } from "../../ui/states";
+import { type Column, Table } from "../../ui/table";
+import { long } from "../groups/cells";
 
 const HOUR = 3_600_000;
-const RETENTIONS = [["", "Cluster's default"], [`${HOUR}`, "1 hour"], [`${24 * HOUR}`, "1 day"], [`${168 * HOUR}`, "7 days"], [`${720 * HOUR}`, "30 days"], ["-1", "For ever"]] as const;
-const POLICIES = [["", "Cluster's default"], ["delete", "Delete old records"], ["compact", "Keep the last of each key"], ["compact,delete", "Both"]] as const;
+const RETENTIONS = [["", "Cluster default"], [`${HOUR}`, "1 hour"], [`${24 * HOUR}`, "1 day"], [`${168 * HOUR}`, "7 days"], [`${720 * HOUR}`, "30 days"], ["-1", "Forever"]] as const;
+const POLICIES = [["", "Cluster default"], ["delete", "Delete"], ["compact", "Compact"], ["compact,delete", "Compact and delete"]] as const;
 
 const unlessCount = (text: string, least: number, most: number): string | null =>
-  text === "" || (/^\d+$/.test(text) && +text >= least && +text <= most) ? null : `Give a whole number from ${least} to ${most}.`;
+  text === "" || (/^\d+$/.test(text) && +text >= least && +text <= most) ? null : `Enter a whole number from ${least} to ${most}.`;
 
 /** The most that the protocol can carry. The brokers have lower limits. */
 const [PARTITIONS_MAX, REPLICAS_MAX] = [2 ** 31 - 1, 2 ** 15 - 1];
@@ -48,15 +54,15 @@ export function Create(): JSX.Element {
     return `Created topic ${name}.`;
   };
   return (
-    <Form submit="Create" command={about("create", name || "NAME", ...options)} disabled={!name || Object.values(errors).some(Boolean)} run={run}>
+    <Form submit="Create" command={about("create", name || "NAME", ...options)} disabled={!name || Object.values(errors).some(Boolean)} needs={name && !errors.name ? onTopic("CREATE", name) : []} run={run}>
       <Field label="Name" value={name} set={setName} error={errors.name} required />
       <div class="fields">
-        <Field label="Partitions" value={partitions} set={setPartitions} error={errors.partitions} placeholder="Cluster's default" />
-        <Field label="Replicas" value={replicas} set={setReplicas} error={errors.replicas} placeholder="Cluster's default" />
+        <Field label="Partitions" value={partitions} set={setPartitions} error={errors.partitions} placeholder="Cluster default" />
+        <Field label="Replication factor" value={replicas} set={setReplicas} error={errors.replicas} placeholder="Cluster default" />
       </div>
       <div class="fields">
-        <Choice label="Keep records" value={retention} set={setRetention} options={RETENTIONS} />
-        <Choice label="Cleanup" value={policy} set={setPolicy} options={POLICIES} />
+        <Choice label="Retention" value={retention} set={setRetention} options={RETENTIONS} />
+        <Choice label="Cleanup policy" value={policy} set={setPolicy} options={POLICIES} />
       </div>
       <Field label="More settings" lines={2} value={more} set={setMore} error={errors.more} hint="One NAME=VALUE on each line" />
     </Form>
@@ -65,15 +71,41 @@ export function Create(): JSX.Element {
 
 export function Grow({ topic: { name, partitions } }: { topic: TopicRow }): JSX.Element {
   const [total, setTotal] = useState(String(partitions + 1));
-  const error = unlessCount(total, partitions + 1, PARTITIONS_MAX) && `Give a whole number above ${partitions}.`;
+  const error = unlessCount(total, partitions + 1, PARTITIONS_MAX) && `Enter a whole number above ${partitions}.`;
   const run = async (): Promise<string> => {
     await call("topics.grow", { name, total: +total });
     return `Topic ${name} now has ${counted(+total, "partition")}.`;
   };
   return (
     <Form submit="Add" command={about("alter", name, "--partitions", total)} disabled={!total || !!error} run={run}>
-      <Field label="Partitions afterwards" value={total} set={setTotal} error={error} hint={`The topic has ${counted(partitions, "partition")} now.`} />
-      <div class="notice warn">New records of a key may go to another partition than its old ones. A topic cannot lose partitions again.</div>
+      <Field label="Total partitions" value={total} set={setTotal} error={error} hint={`The topic has ${counted(partitions, "partition")} now.`} />
+      <div class="notice warn">Existing keys may map to different partitions afterwards. You cannot reduce the number of partitions later.</div>
+    </Form>
+  );
+}
+
+const EMPTIED: Column<EmptyRow>[] = [
+  { title: "Partition", value: (it) => it.partition },
+  long("Start offset", (it) => it.start),
+  long("New start offset", (it) => it.end),
+];
+
+export function EmptyTopic({ topic: { name, partitions: all } }: { topic: TopicRow }): JSX.Element {
+  const [partitions, partitionField] = usePartitions(all);
+  const input = partitions && { topic: name, partitions };
+  const preview = useRead("topics.preview_empty", input, 3000);
+  const behind = useRead("topics.readers", { name }).data?.filter((it) => Number(it.lag.records?.value) > 0) ?? [];
+  const run = async (): Promise<string> => `Emptied ${counted(input ? (await call("topics.empty", input)).length : 0, "partition")} of ${name}.`;
+  return (
+    <Form submit="Empty" command={about("delete-records", name, ...partitionOption(partitions), "--execute")} confirm={name} disabled={!preview.data?.length} run={run}>
+      <p>This permanently deletes all records. The topic and its settings stay, and new records continue at the next offset.</p>
+      {behind.length > 0 && <div class="notice warn">The topic has unread records for {counted(behind.length, "consumer group")}, such as {behind[0]?.group}.</div>}
+      {partitionField}
+      {input && (
+        <Loaded of={preview}>
+          {(rows) => (rows.length ? <div class="plan stack"><Table name="deletions" rows={rows} columns={EMPTIED} empty="" /></div> : <div class="notice">There are no records to delete.</div>)}
+        </Loaded>
+      )}
     </Form>
   );
 }
@@ -87,8 +119,8 @@ export function Delete({ topic: { name, records } }: { topic: TopicRow }): JSX.E
   };
   return (
     <Form submit="Delete" command={about("delete", name)} confirm={name} run={run}>
-      <p>This deletes the topic and its {records === null ? "records" : counted(Number(records), "record")} for good.</p>
-      {active.length > 0 && <div class="notice warn">The topic has readers in {counted(active.length, "active group")}, such as {active[0]?.group}.</div>}
+      <p>This permanently deletes the topic and all its records{records && <> (<Count of={records} />)</>}.</p>
+      {active.length > 0 && <div class="notice warn">The topic has consumers in {counted(active.length, "active group")}, such as {active[0]?.group}.</div>}
     </Form>
   );
 }

@@ -6,6 +6,7 @@ import { useRead } from "../../api";
 import { bytes, count, rate } from "../../format";
 import type { TopicList, TopicRow } from "../../types";
 import { Action } from "../../ui/action";
+import { Estimates, countColumn } from "../../ui/counts";
 import { Check } from "../../ui/fields";
 import { Gaps } from "../../ui/gaps";
 import { Figures, Page } from "../../ui/layout";
@@ -18,11 +19,11 @@ import { Health, Topic, health } from "./topic";
 const COLUMNS: Column<TopicRow>[] = [
   { title: "Name", value: (it) => it.name, cell: (it) => named("topics", it.name) },
   { title: "Health", value: health, cell: (it) => <Health of={it} /> },
-  { title: "Records", numeric: true, value: (it) => Number(it.records), cell: (it) => count(it.records) },
+  countColumn("Records", (it) => it.records),
   { title: "Size", numeric: true, value: (it) => it.bytes, cell: (it) => bytes(it.bytes) },
   { title: "Rate", numeric: true, value: (it) => it.rate, cell: (it) => <span class={it.rate ? "" : "muted"}>{rate(it.rate)}</span> },
   { title: "Partitions", numeric: true, value: (it) => it.partitions },
-  { title: "Replicas", numeric: true, value: (it) => it.replicas },
+  { title: "Replication factor", numeric: true, value: (it) => it.replicas },
 ];
 
 export function Topics({ path: [name, tab] }: { path: string[] }): JSX.Element {
@@ -55,8 +56,10 @@ function List({ topics, gaps }: TopicList): JSX.Element {
         columns={COLUMNS}
         id={(it) => it.name}
         search={<Check label="Show internal topics" value={!!internal} set={(on) => setInternal(on ? "1" : "")} />}
-        empty="Create a topic, or ask for the right to describe one. The list has only the topics that you may see."
+        empty="Create a topic, or ask for the DESCRIBE permission on one. The list shows only the topics that you may describe."
       />
+      <Estimates of={rows.map((it) => it.records)} />
+      {rows.length > 0 && <p class="muted">Sizes count one replica of each partition.</p>}
     </>
   );
 }
