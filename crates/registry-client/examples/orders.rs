@@ -115,11 +115,11 @@ async fn read(
             next = record.offset() + 1;
             let header = record.header(reader.header());
             let order: Option<Order> = match (&codec, record.value()) {
-                (Some(codec), value) => codec.decode_with_header(value, header).await?,
+                (Some(codec), value) => codec.decode_in(topic, value, header).await?,
                 (None, None) => None,
                 (None, Some(value)) => {
                     let framed = reader
-                        .open(value.to_vec().into(), header)
+                        .open_in(topic, value.to_vec().into(), header)
                         .await?
                         .ok_or("the record has no schema")?;
                     serde_json::from_str(&framed.json()?)?

@@ -34,6 +34,8 @@ pub(crate) struct Shared {
     pub answers: Cache<(), LastAnswer>,
     /// The names of the rules that the log has a warning about, by subject.
     pub reported: Cache<String, ()>,
+    /// Whether a schema's imports have a rule's tag, by subject, and by the tags and the references.
+    pub tagged_imports: Cache<String, bool>,
 }
 
 impl RegistryClient {
@@ -74,8 +76,13 @@ impl RegistryClient {
 
     fn of(settings: Settings) -> Self {
         let most = settings.cached_max;
-        let (schemas, answers, reported) = (Cache::new(most), Cache::new(most), Cache::new(most));
-        Self(Arc::new(Shared { settings, schemas, answers, reported }))
+        Self(Arc::new(Shared {
+            settings,
+            schemas: Cache::new(most),
+            answers: Cache::new(most),
+            reported: Cache::new(most),
+            tagged_imports: Cache::new(most),
+        }))
     }
 
     /// Whether [`from_properties`](Self::from_properties) reads a setting of this name.

@@ -119,8 +119,13 @@ impl RegistryClient {
         {
             return Ok(true);
         }
+        let key = format!("{tags:?} {:?}", schema.references);
+        if let Some(has_tag) = self.0.tagged_imports.get(subject, &key) {
+            return Ok(has_tag);
+        }
         let imports = self.imports(subject, schema).await?;
-        Ok(imports.iter().any(|import| has_tag_in_text(import.text(), &tags)))
+        let has_tag = imports.iter().any(|import| has_tag_in_text(import.text(), &tags));
+        Ok(self.0.tagged_imports.keep(subject, key, has_tag))
     }
 
     /// The config that applies to the subject, or null. While the registry is down, its last answer counts.
