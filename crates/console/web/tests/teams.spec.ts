@@ -1,8 +1,8 @@
 // Several clusters, a sub-path, and logins behind a load balancer.
-import { readFileSync } from "node:fs";
 import { createTopic, expect, inspect, logIn } from "./fixtures";
 import { firstFreePort } from "./ports";
 import { SUB_PATH } from "./proxy";
+import { downloaded } from "./records";
 import { FORM, KEYS, named, test } from "./teams";
 
 test("each cluster has its own address, login and settings", async ({ page, demo, secured, securedBrokers, newConsole }) => {
@@ -65,12 +65,7 @@ for (const strips of [true, false]) {
     await expect(page.locator(".cm-editor")).toBeVisible();
     await page.goto(`${proxy.url}/topics/${topic}`);
     await expect(page.getByText("first-record")).toBeVisible();
-    const address = await page.locator("a[download]", { hasText: "JSON lines" }).getAttribute("href");
-    const [download] = await Promise.all([
-      page.waitForEvent("download"),
-      page.evaluate((href) => Object.assign(document.createElement("a"), { href, download: "" }).click(), address ?? ""),
-    ]);
-    expect(readFileSync(await download.path(), "utf8")).toContain("first-record");
+    expect(await downloaded(page, page.getByRole("link", { name: "JSON lines" }))).toContain("first-record");
 
     const live = page.waitForResponse(`${proxy.url}/api/records/live`);
     await page.goto(`${proxy.url}/topics/${topic}?from=live`);
