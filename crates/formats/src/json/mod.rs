@@ -5,6 +5,9 @@
 //! The reader is stricter than Java's in one way: Java turns a value of the wrong type into 0 or
 //! `false`, and cuts a number that is too large. This reader refuses such a record.
 //!
+//! Half of a surrogate pair is no character, and is read as U+FFFD. Java takes such a record too, and
+//! an error would cost a query the whole record.
+//!
 //! ```
 //! use headwater_formats::json::{JsonCodec, JsonOptions};
 //! use headwater_formats::{SchemaBuilder, Type, Value};

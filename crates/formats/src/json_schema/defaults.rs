@@ -3,6 +3,7 @@
 //!
 //! Defaults come from `properties`, also below `$ref`, `allOf`, `items` and `additionalProperties`. A branch of
 //! `anyOf` or `oneOf` counts if types, constants and required names rule out all other branches.
+//! As in Confluent's validator, a property gets no default if it is required or is itself a `$ref`.
 
 use crate::FormatError;
 use crate::json::raw::Raw;
@@ -31,10 +32,9 @@ struct Node {
     all: Vec<usize>,
     unions: Vec<Vec<usize>>,
     properties: BTreeMap<String, usize>,
-    /// The properties that declare a default.
+    /// The properties that get a default.
     defaulted: Vec<(String, usize)>,
-    /// The required properties without a default.
-    required: Vec<String>,
+    required: BTreeSet<String>,
     is_closed: bool,
     other_properties: Option<usize>,
     tuple: Vec<usize>,
@@ -98,6 +98,7 @@ impl<'a> Loader<'a> {
             constants: json.get("enum").or(json.get("const")).map(|it| strings(it).collect()),
             all: self.list(json.get("allOf")),
             unions: ["anyOf", "oneOf"].map(|keyword| self.list(json.get(keyword))).into(),
+            required: json.get("required").into_iter().flat_map(strings).collect(),
             tuple: self.list(json.get("items")),
             ..Node::default()
         };
@@ -108,18 +109,15 @@ impl<'a> Loader<'a> {
             let is_allowed = node.allows(Raw::parse(&text).ok()?);
             is_allowed.then_some(text)
         });
-        let mut required: BTreeSet<_> =
-            json.get("required").into_iter().flat_map(strings).collect();
         for (name, property) in json.get("properties").and_then(Json::as_object).unwrap_or_default()
         {
             let position = self.position(property);
             node.properties.insert(name.clone(), position);
-            if self.resolved(property).get("default").is_some() {
+            let has_default = property.get("default").is_some() && property.get("$ref").is_none();
+            if has_default && !node.required.contains(name) {
                 node.defaulted.push((name.clone(), position));
-                required.remove(name);
             }
         }
-        node.required = required.into_iter().collect();
         if json.get("patternProperties").is_none() {
             let rest = json.get("additionalProperties");
             node.is_closed = rest == Some(&Json::Bool(false));

@@ -64,6 +64,10 @@ impl Printer<'_> {
                 self.value(&message.get_field(&field), &field.kind(), depth)
             }
             Some(WellKnown::Value) => match message.fields().next() {
+                // The text "NaN" would come back as a string.
+                Some((_, Value::F64(number))) if !number.is_finite() => {
+                    Err(FormatError::data("a google.protobuf.Value cannot hold NaN or infinity"))
+                }
                 Some((field, value)) => self.value(value, &field.kind(), depth),
                 None => {
                     self.out.extend_from_slice(b"null");

@@ -265,6 +265,14 @@ fn protobuf_schemas_that_only_java_accepts_have_a_codec() {
 }
 
 #[test]
+fn nan_in_googles_value_does_not_become_a_string() {
+    let codec = proto3("message M { google.protobuf.Value v = 1; }");
+    let body = Bytes::from([&[0x0a, 9, 0x11][..], &f64::NAN.to_le_bytes()].concat());
+    let error = written(|out| codec.to_json(&body, out)).unwrap_err().to_string();
+    assert!(error.contains("cannot hold NaN"), "{error}");
+}
+
+#[test]
 fn an_any_of_an_unknown_type_keeps_its_bytes() {
     let codec = proto3("message M { int32 n = 1; google.protobuf.Any any = 2; }");
     let foreign = Bytes::from_static(b"\x08\x07\x12\x0b\x0a\x05a/b.C\x12\x02\x08\x01");
@@ -302,6 +310,18 @@ fn confluents_form_of_a_json_schema_has_defaults_and_javas_order() {
     let invalid = codec(SchemaType::Json, "{'properties':{'n':{'minimum':1,'default':0}}}");
     assert_eq!(through(&invalid, Confluent, "{}"), "{}");
     rejects(&invalid, Confluent, "{'n':0}", "#/n");
+}
+
+#[test]
+fn a_required_property_and_a_reference_get_no_default() {
+    let references =
+        "{'properties':{'a':{'$ref':'#/x'},'b':{'$ref':'#/x','default':2}},'x':{'default':1}}";
+    assert_eq!(through(&codec(SchemaType::Json, references), Confluent, "{}"), "{}");
+
+    let required = "{'properties':{'a':{'default':1}},'required':['a']}";
+    assert!(body(&codec(SchemaType::Json, required), Confluent, "{}").is_err());
+    let union = format!("{{'oneOf':[{required},{{'properties':{{'b':{{'default':2}}}}}}]}}");
+    assert_eq!(through(&codec(SchemaType::Json, &union), Confluent, "{}"), "{'b':2}");
 }
 
 #[test]

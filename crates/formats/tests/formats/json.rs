@@ -110,6 +110,12 @@ fn numbers_without_a_schema_keep_their_digits() {
 }
 
 #[test]
+fn half_of_a_surrogate_pair_is_marked_and_the_record_stays_readable() {
+    let value = decode(&codec(&scalar(Type::String)), r#""cut \ud83d""#).unwrap();
+    assert_eq!(value, Value::from("cut \u{fffd}"));
+}
+
+#[test]
 fn broken_json_is_refused() {
     let texts = [
         "[1,]",

@@ -7,7 +7,7 @@ use headwater_formats::json::normalize;
 use headwater_formats::{Codec, Decimal};
 use headwater_schemas::{ParsedSchema, SchemaType};
 use prost::Message;
-use prost_reflect::DynamicMessage;
+use prost_reflect::{DynamicMessage, SerializeOptions};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;
 
@@ -67,6 +67,10 @@ fn stored(codec: &Codec, json: &[u8], form: JsonForm) -> Bytes {
 
 fn printed(codec: &Codec, body: &Bytes, form: JsonForm) -> Bytes {
     written(|out| codec.to_json_with(body, form.into(), out)).unwrap()
+}
+
+fn read(json: &[u8]) -> Value {
+    serde_json::from_slice(json).unwrap()
 }
 
 fn avro_type(random: &mut Random, depth: usize) -> Value {
@@ -184,21 +188,63 @@ fn an_avro_body_comes_back_with_its_bytes() {
     }
 }
 
+#[test]
+fn an_integer_without_a_wrapper_keeps_its_value_in_any_union() {
+    for seed in 0..SCHEMAS_COUNT {
+        let random = &mut Random(seed);
+        let mut branches = ["int", "long", "float", "double"];
+        for end in 1..branches.len() {
+            branches.swap(end, random.below(end + 1));
+        }
+        let parsed = ParsedSchema::parse(SchemaType::Avro, &json!(branches).to_string(), &[]);
+        let codec = Codec::new(&parsed.unwrap()).unwrap();
+        for _ in 0..VALUES_COUNT {
+            let number = random.long();
+            let body = stored(&codec, number.to_string().as_bytes(), random.pick(&FORMS));
+            let mut rest = &body[1..];
+            let kept = match branches[usize::from(body[0] / 2)] {
+                "float" => f32::from_le_bytes(rest.try_into().unwrap()) as i128,
+                "double" => f64::from_le_bytes(rest.try_into().unwrap()) as i128,
+                _ => {
+                    let zigzag = i128::from(prost::encoding::decode_varint(&mut rest).unwrap());
+                    (zigzag >> 1) ^ -(zigzag & 1)
+                }
+            };
+            assert_eq!(kept, i128::from(number), "{branches:?}");
+        }
+    }
+}
+
 const PROTOBUF_TYPES: &str = "int32 sint32 sfixed32 uint32 fixed32 int64 sint64 sfixed64 uint64 fixed64 float double \
-    bool string bytes E google.protobuf.Timestamp google.protobuf.Int64Value google.protobuf.Struct Inner Inner";
+    bool string bytes E google.protobuf.Timestamp google.protobuf.Int64Value google.protobuf.Struct Inner Inner \
+    google.protobuf.Any google.protobuf.Value google.protobuf.Duration google.protobuf.FieldMask";
+
+/// The key of a map, by the number of its field.
+fn key_type(number: usize) -> &'static str {
+    ["string", "sint64", "bool"][number % 3]
+}
+
+fn map_key(number: usize, text: String) -> String {
+    match key_type(number) {
+        "sint64" => (text.len() as i64 - 3).to_string(),
+        "bool" => text.is_ascii().to_string(),
+        _ => text,
+    }
+}
 
 /// The label and the type of each field.
 type Fields = Vec<(&'static str, &'static str)>;
 
 fn protobuf_fields(random: &mut Random) -> Fields {
     let types: Vec<_> = PROTOBUF_TYPES.split_whitespace().collect();
-    let labels = ["", "", "optional", "repeated", "map"];
+    let labels = ["", "", "optional", "repeated", "map", "oneof"];
     (0..=random.below(8)).map(|_| (random.pick(&labels), random.pick(&types))).collect()
 }
 
 fn protobuf_text(name: &str, fields: &Fields) -> String {
-    let field = |(&(label, kind), number): (&(&str, &str), u32)| match label {
-        "map" => format!("map<string, {kind}> the_field{number} = {number};"),
+    let field = |(&(label, kind), number): (&(&str, &str), usize)| match label {
+        "map" => format!("map<{}, {kind}> the_field{number} = {number};", key_type(number)),
+        "oneof" => format!("oneof choice{number} {{ {kind} the_field{number} = {number}; }}"),
         _ => format!("{label} {kind} the_field{number} = {number};"),
     };
     format!("message {name} {{ {} }}", fields.iter().zip(1..).map(field).collect::<String>())
@@ -213,7 +259,7 @@ fn protobuf_message(random: &mut Random, fields: &Fields, inner: &Fields, depth:
         let (spelling, keys) = (random.pick(&["the_field", "theField"]), random.keys());
         let mut item = || protobuf_value(random, kind, inner, depth);
         let value: Value = match label {
-            "map" => keys.into_iter().map(|key| (key, item())).collect(),
+            "map" => keys.into_iter().map(|key| (map_key(number, key), item())).collect(),
             "repeated" => keys.iter().map(|_| item()).collect(),
             _ => item(),
         };
@@ -237,6 +283,16 @@ fn protobuf_value(random: &mut Random, kind: &str, inner: &Fields, depth: usize)
         "google.protobuf.Timestamp" => {
             json!(random.pick(&["1970-01-01T00:00:00Z", "1969-07-20T21:17:40.000000001+01:00"]))
         }
+        "google.protobuf.Any" => {
+            json!({ "@type": "type.googleapis.com/Packed", "some_id": random.long() })
+        }
+        "google.protobuf.Value" => match random.below(3) {
+            0 => Value::Null,
+            1 => json!(random.text()),
+            _ => json!([random.double(), []]),
+        },
+        "google.protobuf.Duration" => json!(random.pick(&["0s", "-1.5s", "3.000000001s"])),
+        "google.protobuf.FieldMask" => json!(random.pick(&["", "a", "a.bC,d"])),
         "google.protobuf.Struct" => {
             json!({ "a": [null, true, random.double(), {}], "b": random.text() })
         }
@@ -250,7 +306,8 @@ fn protobuf_agrees_with_prost_reflect_in_both_directions() {
         let random = &mut Random(seed);
         let (outer, inner) = (protobuf_fields(random), protobuf_fields(random));
         let text = format!(
-            "syntax = 'proto3'; {} {} enum E {{ A = 0; B = 1; C = -1; }}",
+            "syntax = 'proto3'; {} {} enum E {{ A = 0; B = 1; C = -1; }} \
+             message Packed {{ int64 some_id = 1; }}",
             protobuf_text("Outer", &outer),
             protobuf_text("Inner", &inner)
         );
@@ -267,6 +324,13 @@ fn protobuf_agrees_with_prost_reflect_in_both_directions() {
             let given = protobuf_message(random, &outer, &inner, 0).to_string();
             let body = stored(&codec, given.as_bytes(), JsonForm::Readable);
             assert_eq!(decoded(&body), theirs(given.as_bytes()), "{given} {text}");
+            // prost-reflect reads several spellings, so only its own text shows that ours has the right one.
+            let mut reference = serde_json::Serializer::new(Vec::new());
+            let options =
+                SerializeOptions::new().use_proto_field_name(true).skip_default_fields(false);
+            decoded(&body).serialize_with_options(&mut reference, &options).unwrap();
+            let readable = printed(&codec, &body, JsonForm::Readable);
+            assert_eq!(read(&readable), read(&reference.into_inner()), "{text}");
             for form in FORMS {
                 let json = printed(&codec, &body, form);
                 assert_eq!(theirs(&json), decoded(&body), "{form:?} {json:?} {text}");
@@ -330,7 +394,6 @@ fn json_record(random: &mut Random, schema: &Value) -> (Value, Value) {
 
 #[test]
 fn a_json_record_keeps_its_values_and_gains_only_defaults() {
-    let read = |json: &[u8]| serde_json::from_slice::<Value>(json).unwrap();
     for seed in 0..SCHEMAS_COUNT {
         let random = &mut Random(seed);
         let schema = json_object(random, 0);
