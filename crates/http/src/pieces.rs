@@ -75,7 +75,9 @@ impl Pieces {
             return outcome;
         }
         let read_ahead = async {
-            let Reader { caller, body, .. } = &mut *self.0.lock().await;
+            let Reader { caller, body, reservation, .. } = &mut *self.0.lock().await;
+            // A client that reads slowly must not keep other requests from their memory.
+            *reservation = Reservation::default();
             if let Some(body) = body {
                 body.read_ahead(&caller.shared.settings.limits).await;
             }

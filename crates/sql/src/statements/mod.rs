@@ -77,9 +77,10 @@ impl Script<'_> {
                     "the answer is too long; send the remaining statements in another request";
                 return Refusal::bad_statement(reason).of_statement(text, entities);
             }
-            let length = piece.substituted(&self.session.variables).map_or(0, |it| it.len());
+            let substituted = piece.substituted(&self.session.variables);
+            let (length, cost) = substituted.map_or((0, 0), |it| (it.len(), statement_cost(&it)));
             kept += length.saturating_sub(piece.text.len());
-            if let Err(rejection) = memory.grow_to(kept + statement_cost(piece.text)) {
+            if let Err(rejection) = memory.grow_to(kept + cost) {
                 return rejected(rejection).of_statement(text, entities);
             }
             match self.run_one(&piece, &mut warnings).await {
