@@ -294,6 +294,7 @@ pub struct RecordWriter {
     prefix: Vec<u8>,
     codec: Codec,
     form: BodyForm,
+    schema_bytes: usize,
 }
 
 impl RecordWriter {
@@ -371,12 +372,22 @@ impl RecordWriter {
             WriterSchema::Register => registry.register_writable(&subject, definition).await?,
             _ => registry.lookup_writable(&subject, definition).await?,
         };
-        Ok(Self { prefix: prefix(id, codec.indexes()), codec, form: BodyForm::of(&schema) })
+        Ok(Self::with_codec(id, &schema, codec))
     }
 
     fn new(id: i32, schema: &ParsedSchema, message: Option<&str>) -> Result<Self, RegistryError> {
-        let codec = codec_of(schema, message)?;
-        Ok(Self { prefix: prefix(id, codec.indexes()), codec, form: BodyForm::of(schema) })
+        Ok(Self::with_codec(id, schema, codec_of(schema, message)?))
+    }
+
+    fn with_codec(id: i32, schema: &ParsedSchema, codec: Codec) -> Self {
+        let (form, schema_bytes) = (BodyForm::of(schema), schema.estimated_bytes());
+        Self { prefix: prefix(id, codec.indexes()), codec, form, schema_bytes }
+    }
+
+    /// The estimated memory of its schema.
+    #[doc(hidden)]
+    pub fn schema_bytes(&self) -> usize {
+        self.schema_bytes
     }
 
     /// The schema of the values that [`encode`](Self::encode) takes.

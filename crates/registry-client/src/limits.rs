@@ -12,8 +12,8 @@ pub const REFERENCES_MAX: usize = 1_000;
 pub const REFERENCES_BYTES_MAX: usize = 64 << 20;
 /// The entries of each cache, unless `max.schemas.per.subject` says otherwise.
 pub const CACHED_MAX: usize = 1_000;
-/// The punctuation marks in the texts of the client's parsed schemas. Each mark takes up to about 150 bytes.
-pub(crate) const CACHED_WEIGHT_MAX: usize = 1 << 20;
+/// The estimated memory of the client's parsed schemas.
+pub(crate) const CACHED_WEIGHT_MAX: usize = 128 << 20;
 /// The time for one request, unless `http.read.timeout.ms` says otherwise.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// Confluent's default of `max.retries`.

@@ -118,7 +118,7 @@ impl RegistryClient {
             None => subject.to_owned(),
         };
         let schema = self.parse(&full_name, &definition).await?;
-        let weight = definition.schema.bytes().filter(u8::is_ascii_punctuation).count();
+        let weight = schema.estimated_bytes();
         let resolved = Resolved { subject: full_name, definition, schema };
         Ok(self.0.schemas.keep_weighing(subject, id, resolved.into(), weight))
     }
@@ -193,7 +193,8 @@ impl RegistryClient {
     }
 
     /// Each import comes after its own imports. Each name is fetched once, so a cycle ends.
-    pub(crate) async fn imports(
+    #[doc(hidden)]
+    pub async fn imports(
         &self,
         subject: &str,
         schema: &Definition,

@@ -43,6 +43,8 @@ impl Import {
 pub struct ParsedSchema {
     schema_type: SchemaType,
     inner: Arc<Inner>,
+    /// The estimated memory of the parsed text and imports.
+    tree_bytes: usize,
 }
 
 #[allow(clippy::large_enum_variant, reason = "an Arc holds the only instance")]
@@ -97,7 +99,19 @@ impl ParsedSchema {
                 return Err(InvalidSchema::new(reason));
             }
         };
-        Ok(Self { schema_type, inner: Arc::new(inner) })
+        let texts = imports.iter().map(Import::text).chain([text]);
+        let tree_bytes = texts.map(tree_bytes).fold(0, usize::saturating_add);
+        Ok(Self { schema_type, inner: Arc::new(inner), tree_bytes })
+    }
+
+    /// The estimated memory of the schema with its imports, and with the patterns that a check of a record compiles.
+    #[doc(hidden)]
+    pub fn estimated_bytes(&self) -> usize {
+        #[cfg(feature = "json-schema")]
+        if let Some(schema) = self.as_json_schema() {
+            return self.tree_bytes.saturating_add(schema.patterns_bytes());
+        }
+        self.tree_bytes
     }
 
     /// Makes the further checks that a registry makes of a new schema.
@@ -208,6 +222,12 @@ impl fmt::Debug for ParsedSchema {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_tuple("ParsedSchema").field(&self.schema_type).field(&self.canonical()).finish()
     }
+}
+
+fn tree_bytes(text: &str) -> usize {
+    /// The most that a parser builds for one punctuation mark.
+    const MARK_BYTES: usize = 150;
+    text.bytes().filter(u8::is_ascii_punctuation).count() * MARK_BYTES + 2 * text.len()
 }
 
 fn check_sizes(text: &str, imports: &[Import]) -> Result<(), InvalidSchema> {

@@ -45,6 +45,10 @@ impl JsonSchema {
         self.model.patterns().into_iter().try_for_each(pattern::validate)
     }
 
+    pub(crate) fn patterns_bytes(&self) -> usize {
+        pattern::compiled_bytes(&self.model.patterns())
+    }
+
     pub(crate) fn canonical(&self) -> &str {
         &self.canonical
     }
