@@ -6,6 +6,8 @@
 const BYTE_WEIGHT: usize = 4;
 /// A token of a schema or of a SQL statement, with all that is built from it.
 pub const TOKEN_WEIGHT: usize = 176;
+/// The levels of nesting whose objects are counted one by one. All deeper members count as one object.
+const LEVELS_MAX: usize = 32;
 
 /// The counts of a JSON text, or of several in a row. For an invalid text they cover at least its valid beginning.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -25,6 +27,8 @@ pub struct Shape {
     pub tokens: usize,
     /// An object without a colon is empty, and takes no memory of its own.
     colons: usize,
+    /// The members of the widest object of each level, in sum.
+    widest: usize,
 }
 
 impl Shape {
@@ -35,6 +39,8 @@ impl Shape {
         let (mut is_in_string, mut is_escaped) = (false, false);
         // The digits that remain of an escape such as `\u007b`.
         let mut digits = 0_u8;
+        // For each level, the members of its current object and of its widest one.
+        let (mut levels, mut deeper) = ([(0_usize, 0_usize); LEVELS_MAX], 0_usize);
         for &byte in json {
             shape.bytes += if byte == 0x7f { 2 } else { 0 };
             match byte {
@@ -51,16 +57,41 @@ impl Shape {
                 b'\\' if is_in_string => is_escaped = true,
                 _ if is_in_string && digits > 0 => digits -= 1,
                 _ if is_in_string => shape.tokens += usize::from(words.begins_token(byte)),
-                b'{' => (shape.objects, depth) = (shape.objects + 1, depth + 1),
+                b'{' => {
+                    (shape.objects, depth) = (shape.objects + 1, depth + 1);
+                    if let Some((current, _)) = levels.get_mut(depth) {
+                        *current = 0;
+                    }
+                }
                 b'[' => (shape.arrays, depth) = (shape.arrays + 1, depth + 1),
                 b'}' | b']' => depth = depth.saturating_sub(1),
                 b',' => shape.separators += 1,
-                b':' => (shape.separators, shape.colons) = (shape.separators + 1, shape.colons + 1),
+                b':' => {
+                    (shape.separators, shape.colons) = (shape.separators + 1, shape.colons + 1);
+                    match levels.get_mut(depth) {
+                        Some(level) => *level = (level.0 + 1, level.1.max(level.0 + 1)),
+                        None => deeper += 1,
+                    }
+                }
                 _ if depth == 0 => shape.scalars += usize::from(words.begins_token(byte)),
                 _ => {}
             }
         }
+        shape.widest = deeper + levels.iter().map(|(_, widest)| widest).sum::<usize>();
         shape
+    }
+
+    /// The memory for a writer that builds no tree, as those for Avro and Protobuf. It keeps its output, and the members
+    /// of the objects around its position.
+    pub fn streamed(&self) -> usize {
+        const MEMBER_WEIGHT: usize = 144;
+        /// A digit can become 11 bytes, and the output is copied once.
+        const VALUE_WEIGHT: usize = 24;
+        sum([
+            (self.widest, MEMBER_WEIGHT),
+            (self.separators, VALUE_WEIGHT),
+            (self.bytes, BYTE_WEIGHT),
+        ])
     }
 
     /// The memory for a tree whose objects are maps, such as `serde_json::Value`.
@@ -68,7 +99,7 @@ impl Shape {
         self.weighed(768, 112)
     }
 
-    /// The memory for a tree whose objects are lists, as in the readers for Avro and for the rows of SQL.
+    /// The memory for a tree whose objects are lists, as in the reader for the rows of SQL.
     pub fn compact_tree(&self) -> usize {
         self.weighed(224, 48)
     }
@@ -80,14 +111,18 @@ impl Shape {
 
     fn weighed(&self, object: usize, separator: usize) -> usize {
         const ARRAY_WEIGHT: usize = 192;
-        let parts = [
+        sum([
             (self.objects.min(self.colons), object),
             (self.arrays, ARRAY_WEIGHT),
             (self.separators, separator),
             (self.bytes, BYTE_WEIGHT),
-        ];
-        parts.into_iter().map(|(count, it)| count.saturating_mul(it)).fold(0, usize::saturating_add)
+        ])
     }
+}
+
+/// Adds up counts with their weights.
+fn sum<const N: usize>(parts: [(usize, usize); N]) -> usize {
+    parts.into_iter().map(|(count, it)| count.saturating_mul(it)).fold(0, usize::saturating_add)
 }
 
 /// The memory for the parsed form of a schema or of a SQL statement.
@@ -132,6 +167,13 @@ mod tests {
     fn escapes_hide_neither_structure_nor_tokens() {
         assert_eq!(counts(r#"["\\", {}, "\"{"]"#), [1, 1, 2, 0, 3]);
         assert_eq!(counts(r#"["\u005b\u005b\na"]"#), [0, 1, 0, 0, 3]);
+    }
+
+    #[test]
+    fn only_the_widest_object_of_each_level_counts() {
+        let json = br#"{"a": [{"b": 1}, {"b": 1, "c": 2}, {"b": 1}], "d": 1}"#;
+        assert_eq!(Shape::of(json).widest, 4);
+        assert_eq!(Shape::of(r#"{"":"#.repeat(100).as_bytes()).widest, 100);
     }
 
     #[test]

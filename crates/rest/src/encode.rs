@@ -2,14 +2,14 @@
 
 use crate::config::RestConfig;
 use crate::format::{BASE64, Format};
-use crate::limits::SCHEMA_DATA_BYTES_MAX;
+use crate::limits::{ENCODED_BYTES_MAX, SCHEMA_DATA_BYTES_MAX};
 use crate::refusal::{Outcome, Refusal, code};
 use crate::server::Shared;
 use base64::Engine;
 use headwater_registry_client::formats::internal::{JsonStyle, UnknownFields};
 use headwater_registry_client::formats::json::{append_compact, normalize};
 use headwater_registry_client::{Definition, RecordWriter, SubjectStrategy};
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 use serde_json::value::RawValue;
 use std::borrow::Cow;
 use std::sync::atomic::AtomicBool;
@@ -56,18 +56,11 @@ impl Choice {
     }
 }
 
-/// It serializes to the facts that version 3 reports.
-#[derive(Serialize)]
 pub(crate) struct Encoder {
-    #[serde(rename = "type")]
     pub format: Format,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub subject: Option<String>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub schema_id: Option<i32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
     pub schema_version: Option<i32>,
-    #[serde(skip)]
     pub writer: Option<Writer>,
 }
 
@@ -79,6 +72,8 @@ pub(crate) struct Writer {
     pub definition: Definition,
     /// The most memory that the defaults add to one object.
     pub defaults_cost: usize,
+    /// The first value makes a JSON Schema compile its validator.
+    pub is_compiled: AtomicBool,
     /// Whether the log has a warning about ignored members.
     has_warned: AtomicBool,
 }
@@ -86,12 +81,20 @@ pub(crate) struct Writer {
 impl Writer {
     pub fn new(records: RecordWriter, subject: String, definition: Definition) -> Self {
         let defaults_cost = crate::memory::defaults_cost(&definition);
-        Self { records, subject, definition, defaults_cost, has_warned: AtomicBool::new(false) }
+        let (is_compiled, has_warned) = (AtomicBool::new(false), AtomicBool::new(false));
+        Self { records, subject, definition, defaults_cost, is_compiled, has_warned }
+    }
+
+    /// The estimated memory of its schema.
+    pub fn schema_bytes(&self) -> usize {
+        self.records.schema_bytes()
     }
 
     fn append(&self, json: &str, style: JsonStyle, out: &mut Vec<u8>) -> Outcome<()> {
         let bytes = self.records.encode_json_with(json.as_bytes(), style);
-        out.extend(bytes.map_err(|error| Refusal::new(code::CONVERSION, error))?);
+        let bytes = bytes.map_err(|error| Refusal::new(code::CONVERSION, error))?;
+        check_encoded(out.len() + bytes.len())?;
+        out.extend(bytes);
         Ok(())
     }
 }
@@ -145,6 +148,14 @@ impl Encoder {
         }
         Ok(())
     }
+}
+
+pub(crate) fn check_encoded(bytes: usize) -> Outcome<()> {
+    if bytes <= ENCODED_BYTES_MAX {
+        return Ok(());
+    }
+    let message = format!("the records of one request may have {ENCODED_BYTES_MAX} bytes");
+    Err(Refusal::new(413, message))
 }
 
 pub(crate) fn decode_base64(text: &str, out: &mut Vec<u8>) -> Outcome<()> {

@@ -3,6 +3,7 @@
 //! A cached encoder is renewed, because a subject may get a new version or a rule, or be deleted. While the registry is
 //! down, the old encoder stays in use.
 
+use crate::call::Call;
 use crate::caller::Caller;
 use crate::encode::{Choice, Encoder, Strategy, Writer};
 use crate::format::Format;
@@ -12,7 +13,7 @@ use crate::limits::{
 use crate::refusal::{Outcome, Refusal, code};
 use crate::server::Shared;
 use headwater_http::Principal;
-use headwater_http::internal::{Operation, Resource, text_cost};
+use headwater_http::internal::{Operation, Resource};
 use headwater_registry_client::formats::framing::SchemaId;
 use headwater_registry_client::{
     Definition, Deleted, Part, RecordWriter, RegistryClient, RegistryError, Version,
@@ -75,9 +76,8 @@ impl Encoders {
         let choice = &key.3;
         let due =
             Instant::now() + if choice.is_latest() { LATEST_AGE_MAX } else { ENCODER_AGE_MAX };
-        let bytes =
-            encoder.writer.as_ref().map_or(0, |writer| text_cost(&writer.definition.schema))
-                + choice.subject.as_ref().map_or(0, String::len);
+        let bytes = encoder.writer.as_ref().map_or(0, Writer::schema_bytes)
+            + choice.subject.as_ref().map_or(0, String::len);
         let (all, all_bytes) = &mut *self.0.lock();
         *all_bytes -= all.remove(&key).map_or(0, |cached| cached.bytes);
         if all.len() >= ENCODERS_MAX || *all_bytes + bytes > ENCODER_BYTES_MAX {
@@ -95,7 +95,7 @@ impl Shared {
     }
 }
 
-impl Caller {
+impl Call {
     pub async fn encoder(
         &self,
         topic: &str,
@@ -113,7 +113,7 @@ impl Caller {
         }
         let encoder = self.cached_or_resolved(topic, part, choice, renewal).await?;
         if let (Some(id), Some(writer)) = (encoder.schema_id, &encoder.writer) {
-            self.need_schema(SchemaId::Id(id), &writer.subject, topic).await?;
+            self.caller.need_schema(SchemaId::Id(id), &writer.subject, topic).await?;
         }
         Ok(encoder)
     }
@@ -125,15 +125,16 @@ impl Caller {
         choice: &Choice,
         renewal: Renewal,
     ) -> Outcome<Arc<Encoder>> {
-        let key = (self.principal().clone(), topic.to_owned(), part == Part::Key, choice.clone());
+        let caller = &self.caller;
+        let key = (caller.principal().clone(), topic.to_owned(), part == Part::Key, choice.clone());
         let (encoders, config) = (&self.shared.encoders, &self.shared.config);
         let registers = choice.text.is_some() && config.registers_schemas;
         let operation = if registers { Operation::Write } else { Operation::Describe };
         let cached = encoders.get(&key, renewal).filter(|(encoder, _)| {
-            encoder.subject.iter().all(|it| self.allows(operation, Resource::Subject(it)))
+            encoder.subject.iter().all(|it| caller.allows(operation, Resource::Subject(it)))
         });
         let lookup =
-            Lookup { caller: self, registry: self.shared.registry()?, topic, part, choice };
+            Lookup { call: self, caller, registry: self.shared.registry()?, topic, part, choice };
         // The boxes keep the future of a cache hit small.
         let outcome = match cached {
             None => Box::pin(lookup.resolve(None)).await,
@@ -161,6 +162,7 @@ impl Caller {
 
 /// The calls to the registry for one choice. Each call by id names the subject, because each context has its own ids.
 struct Lookup<'a> {
+    call: &'a Call,
     caller: &'a Caller,
     registry: &'a RegistryClient,
     topic: &'a str,
@@ -201,6 +203,7 @@ impl Lookup<'_> {
         };
         self.caller.need_schema(SchemaId::Id(id), &subject, self.topic).await?;
         let definition = self.registry.by_id_in(&subject, id).await?;
+        let _memory = self.call.reserve_for_schema(&subject, &definition).await?;
         let mut version = None;
         if !subject.is_empty() && self.caller.may_describe_subject(&subject) {
             match self.registry.lookup(&subject, &definition).await {
@@ -256,6 +259,7 @@ impl Lookup<'_> {
         let schema_type =
             schema_type.ok_or_else(|| Refusal::new(422, "a schema needs its type"))?;
         let definition = Definition::new(schema_type, text);
+        let _memory = self.call.reserve_for_schema("", &definition).await?;
         let name = registry.parse("", &definition).await?.name();
         let subject = self.subject(name).ok_or_else(nameless)?;
         let (id, holder, version) = if caller.shared.config.registers_schemas {
@@ -300,6 +304,7 @@ impl Lookup<'_> {
             self.registry.check_writable(&found.subject, &found.definition).await?;
             return Ok(Arc::clone(old));
         }
+        let _memory = self.call.reserve_for_schema(&found.subject, &found.definition).await?;
         let records = RecordWriter::with_version(self.registry, &found, None).await?;
         let writer = Writer::new(records, found.subject, found.definition);
         self.encoder(found.id, Some(subject), Some(found.version), writer)

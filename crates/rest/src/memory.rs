@@ -3,7 +3,7 @@
 //! A request to produce does not parse its values. It reserves for one value at a time, while it encodes that value.
 
 use crate::call::Call;
-use crate::encode::{Choice, Encoder};
+use crate::encode::Encoder;
 use crate::format::Format;
 use crate::limits::ITEMS_MAX;
 use crate::refusal::{Outcome, Refusal};
@@ -14,6 +14,7 @@ use headwater_http::internal::{Memory, Reservation, Shape, Tier, text_cost};
 use headwater_registry_client::Definition;
 use headwater_registry_client::formats::limits::AVRO_OUTPUT_BYTES_MAX;
 use serde_json::value::RawValue;
+use std::sync::atomic::Ordering::Relaxed;
 
 /// The encoded records, and the strings and errors of the request.
 const BYTE_WEIGHT: usize = 3;
@@ -46,9 +47,20 @@ pub(crate) fn defaults_cost(definition: &Definition) -> usize {
 }
 
 impl Call {
-    /// Waits for the memory to parse and register the schema that a request brings.
-    pub async fn reserve_for_schema(&self, choice: &Choice) -> Outcome<Reservation> {
-        self.reserve(Tier::Middle, choice.text.as_deref().map_or(0, text_cost)).await
+    /// Waits for the memory to parse a schema with its imports, and to register it. `subject` gives their context.
+    pub async fn reserve_for_schema(
+        &self,
+        subject: &str,
+        definition: &Definition,
+    ) -> Outcome<Reservation> {
+        // The parser reports a bad reference itself.
+        let imports = match self.shared.registry()?.imports(subject, definition).await {
+            Err(error) if error.is_retriable() => return Err(error.into()),
+            imports => imports.unwrap_or_default(),
+        };
+        let costs = imports.into_iter().map(|import| text_cost(import.text()));
+        let bytes = costs.fold(text_cost(&definition.schema), usize::saturating_add);
+        self.reserve(Tier::Middle, bytes).await
     }
 
     /// Waits for the memory to encode a value. The caller must not call the registry while it holds the reservation.
@@ -58,16 +70,18 @@ impl Call {
         data: &RawValue,
     ) -> Outcome<Reservation> {
         let Some(writer) = &encoder.writer else { return Ok(Reservation::default()) };
-        let json = data.get().as_bytes();
-        if encoder.format == Format::JsonSchema {
-            self.check_fits_record(json)?;
-        }
-        let shape = Shape::of(json);
-        let parsed =
-            if encoder.format == Format::Avro { shape.compact_tree() } else { shape.tree() };
+        self.check_fits_record(encoder, data)?;
+        let shape = Shape::of(data.get().as_bytes());
+        let parsed = match encoder.format {
+            Format::JsonSchema if writer.is_compiled.load(Relaxed) => shape.tree(),
+            Format::JsonSchema => shape.tree().max(writer.schema_bytes()),
+            _ => shape.streamed(),
+        };
         let defaults =
             shape.objects.saturating_mul(writer.defaults_cost).min(AVRO_OUTPUT_BYTES_MAX);
-        self.reserve(Tier::Low, parsed.max(defaults)).await
+        let reservation = self.reserve(Tier::Low, parsed.max(defaults)).await?;
+        writer.is_compiled.store(true, Relaxed);
+        Ok(reservation)
     }
 
     /// Defaults can make records much larger than their JSON. The request then needs memory to keep them.
@@ -79,11 +93,15 @@ impl Call {
         grown.inspect_err(|_| *encoded = Vec::new()).map_err(rejected)
     }
 
-    /// A record in JSON keeps each sign of its value.
-    fn check_fits_record(&self, json: &[u8]) -> Outcome<()> {
+    /// Rejects a value before a JSON Schema's validator builds its tree. The record would keep each sign of the value.
+    pub fn check_fits_record(&self, encoder: &Encoder, data: &RawValue) -> Outcome<()> {
+        let json = data.get().as_bytes();
         let most = self.shared.config.producer.1.request_bytes_max;
         let is_sign = |byte: &&u8| matches!(**byte, b'{' | b'}' | b'[' | b']' | b',' | b':' | b'"');
-        if json.len() <= most || json.iter().filter(is_sign).count() <= most {
+        if encoder.format != Format::JsonSchema
+            || json.len() <= most
+            || json.iter().filter(is_sign).count() <= most
+        {
             return Ok(());
         }
         let message =

@@ -48,7 +48,7 @@ impl Platform {
         self.running.after(&format!("{part:<10}listens on  http://"))
     }
 
-    /// Sends the request from all clients at once, and checks the peak.
+    /// Sends the request from all clients at once, and checks the peak. Each puts its number for `{client}`.
     fn flood(&mut self, part: &str, route: &str, body: &str) -> Vec<(u16, String)> {
         let address = self.address(part);
         let fill = |segment| match segment {
@@ -58,7 +58,11 @@ impl Platform {
         };
         let request = route.split('/').map(fill).collect::<Vec<&str>>().join("/");
         let answers = std::thread::scope(|scope| {
-            let clients = [(); CLIENTS].map(|()| scope.spawn(|| ask(&address, &request, "", body)));
+            let clients: [_; CLIENTS] = std::array::from_fn(|client| {
+                let (address, request) = (&address, &request);
+                let body = body.replace("{client}", &client.to_string());
+                scope.spawn(move || ask(address, request, "", &body))
+            });
             clients.map(|client| client.join().unwrap())
         });
         let peak = self.running.peak_mib();
@@ -117,6 +121,8 @@ fn the_largest_bodies_take_turns_and_short_ones_do_not_multiply() {
     assert_eq!(created.0, 200, "{created:?}");
     let produce = "POST /v3/clusters/{cluster}/topics/{topic}/records";
 
+    let own = format!(r#"{{"title": "{{client}}", "examples": {}}}"#, objects(650_000));
+    let own = json!({"type": "JSONSCHEMA", "subject": "s{client}", "schema": own, "data": 1});
     let properties = format!(r#"{{"a": {}}}"#, objects(1_000_000));
     for (part, route, body, success) in [
         (
@@ -126,6 +132,7 @@ fn the_largest_bodies_take_turns_and_short_ones_do_not_multiply() {
             "FULL",
         ),
         ("rest", produce, record(&objects(1_000_000)), r#""error_code":200"#),
+        ("rest", produce, json!({"value": own}).to_string(), r#""error_code":200"#),
         (
             "sql",
             "POST /ksql",

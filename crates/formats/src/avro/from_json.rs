@@ -8,7 +8,9 @@ use super::wire::{Result, deeper, put_bytes, put_count, put_decimal, put_long};
 use crate::json::number::{self, Float};
 use crate::json::raw::{Member, Raw};
 use crate::json::scan::Token;
-use crate::limits::{AVRO_JSON_STEPS_BASE_MAX, AVRO_JSON_STEPS_PER_BYTE_MAX};
+use crate::limits::{
+    AVRO_JSON_STEPS_BASE_MAX, AVRO_JSON_STEPS_PER_BYTE_MAX, AVRO_OUTPUT_BYTES_MAX,
+};
 use crate::style::{JsonForm, JsonStyle, UnknownFields};
 use crate::{Decimal, ErrorKind, FormatError};
 use base64::Engine;
@@ -81,6 +83,11 @@ impl<'a> JsonEncoder<'a> {
         out: &mut Vec<u8>,
     ) -> Result {
         self.spend(0)?;
+        if out.len() > AVRO_OUTPUT_BYTES_MAX {
+            return Err(FormatError::data(format_args!(
+                "with its defaults the record has more than {AVRO_OUTPUT_BYTES_MAX} bytes"
+            )));
+        }
         let text = default.to_string();
         self.spend(text.len() / STEP_BYTES)?;
         self.value(id, Raw::parse(text.as_bytes())?, Dialect::Default, depth, out)

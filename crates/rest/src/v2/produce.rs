@@ -2,11 +2,11 @@
 
 use super::MEDIA_TYPE;
 use crate::call::{Call, JSON, answer};
-use crate::encode::{Choice, Encoder};
+use crate::encode::{Choice, Encoder, check_encoded};
 use crate::encoders::Renewal;
 use crate::format::{BASE64, Format};
 use crate::lenient;
-use crate::limits::{Bounded, ENCODED_BYTES_MAX};
+use crate::limits::Bounded;
 use crate::refusal::{Outcome, Refusal, code};
 use crate::send::{Sender, delivered};
 use axum::http::StatusCode;
@@ -24,6 +24,8 @@ const GENERIC: [&str; 4] =
     [MEDIA_TYPE, "application/vnd.kafka+json", JSON, "application/octet-stream"];
 /// A word can be the base64 of a shorter text by chance, as `Site` is that of `J+^`.
 const PLAIN_TEXT_BYTES_MIN: usize = 6;
+/// A shorter name can have as many capitals as base64 has.
+const MIXED_CASE_BYTES_MIN: usize = 16;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -106,6 +108,15 @@ pub(crate) async fn produce(call: Call) -> Outcome {
     let (mut bytes, mut spans) = (Vec::new(), Vec::with_capacity(items.len()));
     for (index, item) in items.iter().enumerate() {
         tokio::task::coop::consume_budget().await;
+        // A record that is too large fails alone, as it would in the producer.
+        let fits = [(&keys, item.key), (&values, item.value)].into_iter().try_for_each(|part| {
+            let given = part.0.as_deref().zip(part.1);
+            given.map_or(Ok(()), |(encoder, data)| call.check_fits_record(encoder, data))
+        });
+        if let Err(refusal) = fits {
+            spans.push(Err(refusal));
+            continue;
+        }
         let at = |part| {
             move |mut error: Refusal| {
                 if !is_legacy && error.status() == StatusCode::UNPROCESSABLE_ENTITY {
@@ -119,13 +130,20 @@ pub(crate) async fn produce(call: Call) -> Outcome {
         let value = append(&call, values.as_deref(), item.value, &mut bytes)
             .await
             .map_err(at(Part::Value))?;
-        spans.push((partition_of(item.partition), key, value));
+        spans.push(Ok((partition_of(item.partition), key, value)));
     }
+    // The request must not keep large schemas while it waits for the brokers.
+    let [key_schema_id, value_schema_id] = [keys, values].map(|encoder| encoder?.schema_id);
 
     let mut sent = Vec::with_capacity(spans.len());
-    for (partition, key, value) in spans {
-        let [key, value] = [key, value].map(|span| bytes.get(span?));
-        sent.push(sender.send(Record { partition, key, value, ..Record::default() }).await);
+    for span in spans {
+        sent.push(match span {
+            Ok((partition, key, value)) => {
+                let [key, value] = [key, value].map(|span| bytes.get(span?));
+                sender.send(Record { partition, key, value, ..Record::default() }).await
+            }
+            Err(refusal) => Err(refusal),
+        });
     }
     sender.finish();
     drop(bytes);
@@ -151,7 +169,6 @@ pub(crate) async fn produce(call: Call) -> Outcome {
             }
         });
     }
-    let [key_schema_id, value_schema_id] = [keys, values].map(|encoder| encoder?.schema_id);
     Ok((status, answer(&Report { offsets, key_schema_id, value_schema_id })).into_response())
 }
 
@@ -174,7 +191,7 @@ fn no_format() -> Refusal {
 
 /// Whether all keys and values are base64, and not by chance as the word `test` is.
 ///
-/// One of them must show that: it has padding, or its bytes begin with zeros or are a text.
+/// One of them must show that: it has padding or mixed case, or its bytes begin with zeros or are a text.
 fn is_plainly_base64(items: &[Item<'_>]) -> bool {
     let (mut is_empty, mut is_plain) = (true, false);
     for data in items.iter().flat_map(|item| [item.key, item.value]).flatten() {
@@ -182,10 +199,18 @@ fn is_plainly_base64(items: &[Item<'_>]) -> bool {
         let Ok(bytes) = BASE64.decode(&text) else { return false };
         is_empty &= text.is_empty();
         is_plain |= text.ends_with('=')
+            || has_mixed_case(&text)
             || bytes.starts_with(&[0, 0])
             || (bytes.len() >= PLAIN_TEXT_BYTES_MIN && show::readable(&bytes, |_| false).is_some());
     }
     is_empty || is_plain
+}
+
+/// About two in five characters of base64 are capitals. A name has fewer, or no small letters.
+fn has_mixed_case(text: &str) -> bool {
+    text.len() >= MIXED_CASE_BYTES_MIN
+        && text.bytes().filter(u8::is_ascii_uppercase).count() * 5 > text.len()
+        && text.bytes().any(|byte| byte.is_ascii_lowercase())
 }
 
 /// `None` if the format needs a schema and the request names none. An id wins over a text.
@@ -200,8 +225,7 @@ fn choice(format: Format, id: Option<i32>, text: Option<String>) -> Option<Choic
 
 async fn encoder(call: &Call, part: Part, choice: Option<Choice>) -> Outcome<Option<Arc<Encoder>>> {
     let Some(choice) = choice else { return Ok(None) };
-    let _memory = call.reserve_for_schema(&choice).await?;
-    let encoder = call.caller.encoder(call.name("topic"), part, &choice, Renewal::WhenDue).await;
+    let encoder = call.encoder(call.name("topic"), part, &choice, Renewal::WhenDue).await;
     encoder.map(Some).map_err(|mut error| {
         if call.shared.config.is_legacy && error.error_code == code::SERIALIZATION {
             error.error_code = code::INVALID_SCHEMA;
@@ -220,10 +244,7 @@ async fn append(
     let start = bytes.len();
     let _memory = call.reserve_for_data(encoder, data).await?;
     encoder.append(&call.shared, data, bytes)?;
-    if bytes.len() > ENCODED_BYTES_MAX {
-        let message = format!("the records of one request may have {ENCODED_BYTES_MAX} bytes");
-        return Err(Refusal::new(413, message));
-    }
+    check_encoded(bytes.len())?;
     call.keep_encoded(data, bytes)?;
     Ok(Some(start..bytes.len()))
 }

@@ -74,20 +74,34 @@ struct Report<'a> {
     offset: i64,
     timestamp: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    key: Option<Encoded<'a>>,
+    key: Option<Encoded>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<Encoded<'a>>,
+    value: Option<Encoded>,
 }
 
+/// The report on a key or a value. It must not keep the encoder, because each record may bring another large schema.
 #[derive(Serialize)]
-struct Encoded<'a> {
-    #[serde(flatten)]
-    encoder: &'a Encoder,
+struct Encoded {
+    #[serde(rename = "type")]
+    format: Format,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    subject: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema_id: Option<i32>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    schema_version: Option<i32>,
     size: usize,
 }
 
-/// The encoder of a key or a value that was given, and the length of its bytes.
-type Used = Option<(Arc<Encoder>, usize)>;
+impl Encoded {
+    fn new(encoder: &Encoder, size: usize) -> Self {
+        let Encoder { format, schema_id, schema_version, .. } = *encoder;
+        Self { format, subject: encoder.subject.clone(), schema_id, schema_version, size }
+    }
+}
+
+/// `None` if the request has no such part.
+type Used = Option<Encoded>;
 
 /// Encodes the keys or the values of one body.
 struct Half {
@@ -170,6 +184,7 @@ async fn reports(call: &Call, body: &[u8]) -> Outcome<(Vec<u8>, bool)> {
     for request in requests {
         sent.push(send(call, &mut sender, &mut halves, request).await);
     }
+    drop(halves);
     let is_last = is_torn || sender.is_stuck();
     sender.finish();
 
@@ -252,9 +267,9 @@ impl Half {
         let (choice, current) = match &mut self.last {
             Some(last) if last.0 == choice => last,
             last => {
-                let _memory = call.reserve_for_schema(&choice).await.map_err(|it| it.at(part))?;
+                *last = None;
                 self.may_be_old = choice.is_latest();
-                let encoder = call.caller.encoder(topic, part, &choice, Renewal::WhenDue).await;
+                let encoder = call.encoder(topic, part, &choice, Renewal::WhenDue).await;
                 last.insert((choice, encoder))
             }
         };
@@ -263,18 +278,18 @@ impl Half {
             let memory = call.reserve_for_data(encoder, data).await.map_err(|it| it.at(part))?;
             if encoder.append_exactly(&shared.config, data, &mut self.bytes).is_ok() {
                 call.keep_encoded(data, &mut self.bytes)?;
-                return Ok((Some((Arc::clone(encoder), self.bytes.len())), Some(&self.bytes)));
+                return Ok((Some(Encoded::new(encoder, self.bytes.len())), Some(&self.bytes)));
             }
             drop(memory);
             // A client may register a version and use its new field at once.
-            *current = call.caller.encoder(topic, part, choice, Renewal::Now).await;
+            *current = call.encoder(topic, part, choice, Renewal::Now).await;
             self.may_be_old = false;
         }
         let encoder = current.clone().map_err(|error| error.at(part))?;
         let _memory = call.reserve_for_data(&encoder, data).await.map_err(|it| it.at(part))?;
         encoder.append(shared, data, &mut self.bytes).map_err(|error| error.at(part))?;
         call.keep_encoded(data, &mut self.bytes)?;
-        Ok((Some((encoder, self.bytes.len())), Some(&self.bytes)))
+        Ok((Some(Encoded::new(&encoder, self.bytes.len())), Some(&self.bytes)))
     }
 }
 
@@ -283,11 +298,8 @@ async fn report(
     sent: Outcome<(Delivery, [Used; 2])>,
     text: &mut Vec<u8>,
 ) -> Outcome<()> {
-    let (delivery, used) = sent?;
+    let (delivery, [key, value]) = sent?;
     let place = delivered(call, Ok(delivery)).await?;
-    let [key, value] = used
-        .each_ref()
-        .map(|it| it.as_ref().map(|(encoder, size)| Encoded { encoder, size: *size }));
     let report = Report {
         error_code: 200,
         cluster_id: &call.shared.cluster_id,

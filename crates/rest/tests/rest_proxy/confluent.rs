@@ -66,6 +66,8 @@ async fn a_record_is_stored_as_its_request_means_it() {
         (&["AP8=", "test"], 200),
         (&["S2Fma2Eh"], 200),
         (&["AAAAAAEC"], 200),
+        (&["CJYBEgdUZXN0/4AB"], 200),
+        (&["orderWasReturned"], 415),
     ] {
         assert_eq!(generic_status(&site, values).await, expected, "{values:?}");
     }

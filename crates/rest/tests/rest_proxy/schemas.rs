@@ -172,3 +172,25 @@ async fn a_value_with_a_schema_may_have_a_plain_key() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_value_that_cannot_fit_a_record_fails_alone() {
+    let site = Site::start(&[("producer.max.request.size", "20000")]).await;
+    let records = json!([{"value": 1}, {"value": vec![0; 30_000]}, {"value": 2}]);
+    let body = json!({"value_schema": "{}", "records": records});
+    let (status, answer) = site.produce("/topics/t/partitions/0", "jsonschema", body).await;
+    assert_eq!(status, 200, "{answer}");
+    let places = answer["offsets"].as_array().unwrap();
+    assert_eq!(column(places, "/offset"), json!([0, null, 1]));
+    assert_eq!(column(places, "/error_code"), json!([null, 50002, null]));
+}
+
+#[tokio::test]
+async fn a_value_of_many_small_objects_needs_no_memory_for_a_tree() {
+    let site = Site::start(&[("max.request.memory.size", "67108864")]).await;
+    let schema = format!(r#"{{"type": "array", "items": {}}}"#, record("A", &["b"]).schema);
+    let id = client(&site).register("t-value", &Definition::new(SchemaType::Avro, schema)).await;
+    let (status, answer) =
+        produce_by_id(&site, "t", id.unwrap(), vec![json!({"b": 1}); 250_000].into()).await;
+    assert_eq!((status, &answer["offsets"][0]["offset"]), (200, &json!(0)), "{answer}");
+}
