@@ -84,3 +84,7 @@ pub mod core {
 #[cfg(all(doctest, feature = "net"))]
 #[doc = include_str!("../../../docs/rust/streams.md")]
 struct Manual;
+
+#[cfg(all(doctest, feature = "net"))]
+#[doc = include_str!("../../../docs/rust/streams-joins.md")]
+struct JoinsManual;

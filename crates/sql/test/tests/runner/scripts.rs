@@ -26,6 +26,14 @@ fn right_assertions_pass() {
 }
 
 #[test]
+fn the_manuals_joins_give_their_results() {
+    let page = include_str!("../../../../../docs/services/sql-joins.md");
+    let blocks = page.split("```sql\n").skip(1);
+    let script: String = blocks.map(|block| block.split("```").next().unwrap()).collect();
+    assert_eq!(run(&script), "4 passed, 0 failed, 0 skipped\n");
+}
+
+#[test]
 fn each_kind_of_wrong_assertion_fails() {
     for (right, wrong, why) in [
         ("(5.3)", "(5.4)", "its totals: line 14: expected TOTAL to be 5.4, but found 5.3"),
