@@ -4,6 +4,7 @@
 //! built) to findings. Nothing here reads a file but [`run`], so each rule is tested with a good
 //! and a bad sample.
 
+mod error_texts;
 mod layering;
 mod links;
 mod manifest;
@@ -62,7 +63,9 @@ pub fn run() -> Result<()> {
         let text = std::fs::read_to_string(root.join(&path)).unwrap_or_default();
         (path.to_string_lossy().into_owned(), text)
     };
-    findings.extend(links::check(&listed(&root, "*")?.into_iter().map(with_text).collect()));
+    let texts: links::Files = listed(&root, "*")?.into_iter().map(with_text).collect();
+    findings.extend(links::check(&texts));
+    findings.extend(error_texts::check(&texts));
     let policy = supply::Policy::parse(&std::fs::read_to_string(root.join("deny.toml"))?)?;
     let built = packages::all(&commands::metadata(true)?)?;
     findings.extend(built.iter().flat_map(|package| policy.check(package)));
