@@ -1,6 +1,7 @@
-"""Runs the commands of docs/getting-started/tutorial.md in their order, with other ports and folders.
+"""Runs the commands of docs/getting-started/demo.md and tutorial.md in their order, with other ports and directories.
 
-A block of `text` is the output of the block before it. The page tells its reader to repeat such a block, and so does the round.
+A block of `text` is the output of the block before it. The round repeats such a block until the output is right, because queries and
+connectors need time.
 HEADWATER_PLATFORM and HEADWATER_CLI name the programs.
 """
 import os
@@ -18,29 +19,39 @@ ROOT = Path(__file__).resolve().parents[2]
 FOLDER = "/tmp/headwater-tutorial"
 # The variables for the addresses of the platform's services.
 LISTENERS = ["SCHEMA_REGISTRY", "CONNECT", "KSQL", "KAFKA_REST", "CONSOLE"]
+URLS = {name: f"http://127.0.0.1:{FIRST_PORT + number}" for number, name in enumerate(LISTENERS, 1)}
+# The commands that start the platform, and the start of the line that it prints last.
+LAST_LINES = {"headwater-platform\n": "console", "headwater-platform --demo\n": "open"}
+
+Step = tuple[str, str | None]
 
 
-def steps(page: str) -> list[tuple[str, str | None]]:
-    """Each block of commands, with its output if the page shows that."""
+def steps(name: str, places: dict[str, str]) -> list[Step]:
+    """Each block of commands, with its output if the page shows that. `places` replaces the page's addresses and paths."""
+    page = re.sub("|".join(map(re.escape, places)), lambda it: places[it[0]], (ROOT / "docs/getting-started" / name).read_text())
     blocks = re.findall(r"^```(\w*)\n(.*?)^```$", page, re.MULTILINE | re.DOTALL)
     return [(text, after if kind_after == "text" else None)
             for (kind, text), (kind_after, after) in zip(blocks, [*blocks[1:], ("", "")]) if kind == "sh"]
 
 
-def environment(folder: Path) -> dict[str, str]:
+def environment(folder: Path, tools: dict[str, Path]) -> dict[str, str]:
     """The reader's programs, on the round's ports. No variable of the caller leads to another server."""
-    homes = {name: Path(run([SERVERS, "home", name], timeout=None).splitlines()[-1]) for name in ["postgres", "duckdb", "aws"]}
-    programs = {"headwater": os.environ["HEADWATER_CLI"], "headwater-platform": os.environ["HEADWATER_PLATFORM"],
-                "psql": homes["postgres"] / "bin/psql", "duckdb": homes["duckdb"] / "bin/duckdb", "aws": homes["aws"] / "bin/aws"}
+    programs = {"headwater": Path(os.environ["HEADWATER_CLI"]), "headwater-platform": Path(os.environ["HEADWATER_PLATFORM"]), **tools}
     (folder / "bin").mkdir()
     for name, path in programs.items():
         (folder / "bin" / name).symlink_to(path)
-    (folder / ".duckdbrc").write_text("SET autoinstall_known_extensions = false;\n")
-    urls = {name: f"http://127.0.0.1:{FIRST_PORT + number}" for number, name in enumerate(LISTENERS, 1)}
-    return {"PATH": f"{folder}/bin:{os.environ['PATH']}", "HOME": str(folder), "TMPDIR": str(folder), "AWS_EC2_METADATA_DISABLED": "true",
-            "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME", str(Path.home() / ".cache")), "POSTGRES_BIN": str(homes["postgres"] / "bin"),
+    return {"PATH": f"{folder}/bin:{os.environ['PATH']}", "HOME": str(folder), "TMPDIR": str(folder),
             "HEADWATER_LISTENERS": f"PLAINTEXT://127.0.0.1:{FIRST_PORT}", "HEADWATER_METRICS_LISTENER": "127.0.0.1:0",
-            "HEADWATER_CONNECT": urls["CONNECT"], "HEADWATER_SQL": urls["KSQL"], **{f"{name}_LISTENERS": url for name, url in urls.items()}}
+            "HEADWATER_BOOTSTRAP_SERVER": f"127.0.0.1:{FIRST_PORT}", "HEADWATER_REGISTRY": URLS["SCHEMA_REGISTRY"],
+            "HEADWATER_CONNECT": URLS["CONNECT"], "HEADWATER_SQL": URLS["KSQL"], **{f"{name}_LISTENERS": url for name, url in URLS.items()}}
+
+
+def tutorial_environment(folder: Path) -> dict[str, str]:
+    homes = {name: Path(run([SERVERS, "home", name], timeout=None).splitlines()[-1]) for name in ["postgres", "duckdb", "aws"]}
+    tools = {"psql": homes["postgres"] / "bin/psql", "duckdb": homes["duckdb"] / "bin/duckdb", "aws": homes["aws"] / "bin/aws"}
+    (folder / ".duckdbrc").write_text("SET autoinstall_known_extensions = false;\n")
+    return {**environment(folder, tools), "AWS_EC2_METADATA_DISABLED": "true", "POSTGRES_BIN": str(homes["postgres"] / "bin"),
+            "XDG_CACHE_HOME": os.environ.get("XDG_CACHE_HOME", str(Path.home() / ".cache"))}
 
 
 def shell(commands: str, variables: dict[str, str]) -> str:
@@ -51,36 +62,51 @@ def shell(commands: str, variables: dict[str, str]) -> str:
     return done.stdout
 
 
-def start_platform(command: str, variables: dict[str, str], folder: Path, at_end: ExitStack) -> subprocess.Popen[str]:
+def wait_for_output(commands: str, output: str, variables: dict[str, str]) -> None:
+    until(lambda: equal(shell(commands, variables), output, commands.strip()))
+
+
+def start_platform(command: str, last_line: str, variables: dict[str, str], folder: Path, at_end: ExitStack) -> subprocess.Popen[str]:
     """The reader's second terminal. Bash becomes the only command that it gets."""
     platform = subprocess.Popen(["bash", "-c", command.strip()], stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, cwd=folder,
                                 env=variables)
     at_end.enter_context(platform)
     at_end.callback(platform.kill)
-    assert any(line.startswith("console") for line in platform.stdout), "the platform has ended; the round's log has its output"
+    assert any(line.startswith(last_line) for line in platform.stdout or []), "the platform has ended; the round's log has its output"
     return platform
 
 
+def follow(work: list[Step], variables: dict[str, str], folder: Path, at_end: ExitStack) -> None:
+    """Runs the steps, of which one starts the platform, and then stops the platform."""
+    assert work[-1][1], "the last step must have an output"
+    for commands, output in work:
+        if last_line := next((line for start, line in LAST_LINES.items() if commands.endswith(start)), None):
+            platform = start_platform(commands, last_line, variables, folder, at_end)
+        elif output is None:
+            shell(commands, variables)
+        else:
+            wait_for_output(commands, output, variables)
+    platform.terminate()
+    equal(platform.wait(PATIENCE_S), 0, "the platform's exit code")
+
+
 @case
-def the_commands_of_the_page_give_its_output() -> None:
+def the_commands_of_the_demo_give_its_output() -> None:
+    with ExitStack() as at_end:
+        folder = Path(at_end.enter_context(Folder()))
+        follow(steps("demo.md", {"http://127.0.0.1:8082": URLS["KAFKA_REST"]}), environment(folder, {}), folder, at_end)
+
+
+@case
+def the_commands_of_the_tutorial_give_its_output() -> None:
     with ExitStack() as at_end:
         folder = Path(at_end.enter_context(Folder()))
         # The page starts the servers. Their leases kill them if the round fails.
         postgres, s3 = (at_end.enter_context(Server(name)) for name in ["postgres", "s3"])
         places = {f"{FOLDER}/postgres": postgres.folder, f"{FOLDER}/s3": s3.folder, FOLDER: str(folder / "tutorial"),
                   "15432": str(postgres.port), "19000": str(s3.port)}
-        page = re.sub("|".join(places), lambda it: places[it[0]], (ROOT / "docs/getting-started/tutorial.md").read_text())
-        variables, (*work, (clean_up, _)) = environment(folder), steps(page)
-        assert work[-1][1], "the page must end with DuckDB's answer"
-        for commands, output in work:
-            if commands.endswith(" headwater-platform\n"):
-                platform = start_platform(commands, variables, folder, at_end)
-            elif output is None:
-                shell(commands, variables)
-            else:
-                until(lambda commands=commands, output=output: equal(shell(commands, variables), output, commands.strip()))
-        platform.terminate()
-        equal(platform.wait(PATIENCE_S), 0, "the platform's exit code")
+        variables, (*work, (clean_up, _)) = tutorial_environment(folder), steps("tutorial.md", places)
+        follow(work, variables, folder, at_end)
         shell(clean_up, variables)
 
 

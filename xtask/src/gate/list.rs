@@ -204,9 +204,7 @@ pub fn foreign() -> Result<Vec<Check>> {
             }
             "sql" | "rest" => check.reads(&PLATFORM).reads(&[Built(round.name), Built("registry")]),
             "connectors-under-fire" => check.reads(&PLATFORM).reads(&CONNECTORS),
-            "tutorial" => {
-                check.reads(&[Built("platform"), Files("docs/getting-started/tutorial.md")])
-            }
+            "tutorial" => check.reads(&[Built("platform"), Files("docs/getting-started/")]),
             _ if interop::needs_platform(&round.program) => check.reads(&[Built("platform")]),
             _ => check,
         });
@@ -258,6 +256,7 @@ mod tests {
         }
         let costly = |path| selected(path).difference(&always).copied().collect::<Vec<_>>();
         assert_eq!(costly("docs/getting-started/tutorial.md"), ["tutorial"]);
+        assert_eq!(costly("docs/getting-started/demo.md"), ["tutorial"]);
         assert_eq!(costly("crates/log/tests/crash/main.rs"), ["crash"]);
         assert_eq!(
             costly("crates/connectors/s3-sink/src/ledger.rs"),
