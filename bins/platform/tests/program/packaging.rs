@@ -95,6 +95,26 @@ fn each_service_alone_takes_the_variables_of_confluents_image() {
 }
 
 #[test]
+fn the_variables_of_the_migration_guide_are_valid() {
+    let page = packaged("../docs/migrating/from-confluent.md").replace(": /users", ": users");
+    let file = page.split_once("```yaml").unwrap().1.split_once("\nconfigs:").unwrap().0;
+    let services: Vec<&str> = file.split("image: ").skip(1).collect();
+    assert_eq!(services.len(), PARTS.len());
+    let folder = TempDir::new().unwrap();
+    std::fs::write(folder.path().join("users"), "admin: b").unwrap();
+    for service in services {
+        let entrypoint = service.split_once("[/headwater-platform, ");
+        let part = entrypoint.map_or("broker --env kafka", |it| it.1.split_once(']').unwrap().0);
+        let variables =
+            service.lines().filter_map(|it| it.strip_prefix("      ")?.split_once(": "));
+        let (code, said) = finish(program(&folder, part).arg("--check").envs(variables));
+        assert!(code == 0 && said.contains("settings good"), "{part}: {said}");
+        assert!(entrypoint.is_none() || said.contains("listeners http://0.0.0.0:"), "{said}");
+        assert!(!said.to_lowercase().contains("warn"), "{part}: {said}");
+    }
+}
+
+#[test]
 fn the_compose_file_runs_the_demo_behind_the_consoles_login() {
     let folder = TempDir::new().unwrap();
     let mut command = compose(&folder, on_loopback);
