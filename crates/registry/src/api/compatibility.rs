@@ -74,6 +74,8 @@ impl Call<'_> {
                      Delete it, or set the subject's compatibility to NONE."
                 ))
             })?;
+            // A comparison may compile patterns, which can be much larger than their text.
+            self.reserve(old.estimated_bytes().max(candidate.parsed.estimated_bytes()))?;
             let mut compare = |reader: &ParsedSchema, writer: &ParsedSchema, roles: String| {
                 let differences = match config.is_lenient() {
                     true => reader.lenient_differences(writer),

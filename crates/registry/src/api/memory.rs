@@ -16,8 +16,12 @@ pub(crate) fn estimate(_path: &str, body: &[u8]) -> (Tier, usize) {
 impl Call<'_> {
     /// Reserves the memory to parse a schema with its imports. A short body can name large ones.
     pub(super) fn reserve_for(self, context: &str, schema: &Schema) -> Result<(), Refusal> {
+        self.reserve(self.store.cost(context, schema))
+    }
+
+    /// Raises the request's reservation to `bytes`.
+    pub(super) fn reserve(self, bytes: usize) -> Result<(), Refusal> {
         let Some(memory) = &self.request.memory else { return Ok(()) };
-        let bytes = self.store.cost(context, schema);
         if bytes <= FREE_COST_BYTES {
             return Ok(());
         }
