@@ -17,6 +17,7 @@ use headwater_replication::{Durability, LeaderStart, Role};
 use headwater_types::{BrokerId, EndOffset, Now, Uuid};
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// How long new metadata waits for a lock after another one was held for long.

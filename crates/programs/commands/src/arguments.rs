@@ -75,7 +75,7 @@ pub enum Command {
     /// Write records: lines, JSON lines or whole files
     Produce(produce::Produce),
     /// Read records and print them
-    Consume(consume::Consume),
+    Consume(Box<consume::Consume>),
     /// Measure throughput and latency
     #[command(subcommand)]
     Perf(perf::Command),

@@ -40,7 +40,7 @@ enum Body {
     BareJson(SqlType),
     Delimited(Delimited),
     Kafka(SqlType),
-    Codec { codec: Codec, form: BodyForm, conversion: Conversion, is_bare: bool },
+    Codec { codec: Box<Codec>, form: BodyForm, conversion: Conversion, is_bare: bool },
 }
 
 impl Layout<'_> {
@@ -130,7 +130,12 @@ impl RowWriter {
         let with_codec = |schema: &ParsedSchema, codec: Codec| -> Result<Body, Error> {
             let conversion = Conversion::new(&layout.connect_schema()?, codec.schema());
             let is_bare = layout.bare_type().is_some();
-            Ok(Body::Codec { codec, form: BodyForm::of(schema), conversion, is_bare })
+            Ok(Body::Codec {
+                codec: Box::new(codec),
+                form: BodyForm::of(schema),
+                conversion,
+                is_bare,
+            })
         };
         let (id, body) = match self.given_schema(&layout)? {
             Some((id, schema)) => (Some(id), with_codec(&schema, codec_for(spec, id, &schema)?)?),
