@@ -116,6 +116,25 @@ async fn no_way_to_records_shows_a_secret() {
 }
 
 #[tokio::test]
+async fn a_query_of_the_first_release_gets_the_whole_envelope() {
+    let site = Site::start("");
+    let envelope = r#"{"schema":null,"payload":{"id":7}}"#;
+    site.fill("wrapped", &[(envelope, envelope)]).await;
+    let console = site.console_as_node("").await;
+    let mut first = records_of("wrapped");
+    first["formats"] = json!({"key": "detect", "value": "detect", "headers": "detect"});
+    let mut of_page = first.clone();
+    of_page["formats"]["detects_all"] = true.into();
+    for (mut query, condition, shown) in
+        [(first, "payload->id = 7", envelope), (of_page, "id = 7", r#"{"id":7}"#)]
+    {
+        query["filter"] = json!({"sql": condition});
+        let line = console.ok("records/download?jsonl", query).await;
+        assert!(line.contains(&format!(r#""key":{shown},"value":{shown},"#)), "{line}");
+    }
+}
+
+#[tokio::test]
 async fn the_services_topics_are_guarded_and_changes_are_logged() {
     let site = Site::start("");
     let console =

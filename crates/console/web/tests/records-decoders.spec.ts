@@ -3,7 +3,7 @@ import { createTopic, expect, inspect, open, test } from "./fixtures";
 import { downloaded, fill, query, readAll, rowsOf, search } from "./records";
 
 const LONG = "9007199254740993";
-const decoders = (key: string, value: string) => ({ formats: { key, value, headers: "detect" } }) as Parameters<typeof query>[1];
+const decoders = (key: string, value: string) => ({ formats: { key, value, headers: "detect", detects_all: true } }) as Parameters<typeof query>[1];
 
 test("a decoder shows numbers, UUIDs and MessagePack, and the browser remembers it @kafka", async ({ page, demo }) => {
   const bytes = (size: number, write: (buffer: Buffer) => unknown): string => {
@@ -81,19 +81,21 @@ test("uploaded files decode Protobuf, and a broken one affects only itself @kafk
   await expect(rows).toHaveText([/good\s*not decoded/, /bad\s*not decoded/]);
 });
 
-test("Connect's envelope and the brokers' topics are detected @kafka", async ({ demo }) => {
+test("Connect's envelope and the brokers' topics are detected @kafka", async ({ page, demo }) => {
   const envelope = JSON.stringify({ schema: { type: "struct", fields: [{ field: "id", type: "int32" }] }, payload: { id: 7 } });
   const own = '{"schema":"v1","payload":{"id":7}}';
   await fill(demo, "dec-envelope", [{ key: envelope, value: envelope }, { value: own }]);
-  const values = async (more: Parameters<typeof query>[1]) => (await readAll(demo, query("dec-envelope", more))).map((it) => it.value?.text);
+  const values = async (more: Parameters<typeof query>[1]) => (await readAll(demo, query("dec-envelope", { ...decoders("detect", "detect"), ...more }))).map((it) => it.value?.text);
   expect(await values({})).toEqual(['{"id":7}', own]);
   expect(await values(decoders("json", "json"))).toEqual([envelope, own]);
   expect(await values({ filter: { sql: "id = 7 AND key->id = 7" } })).toEqual(['{"id":7}']);
   expect(await values({ filter: { text: "int32" } })).toEqual([]);
+  await page.goto(`${demo.url}/topics/dec-envelope?from=oldest`);
+  await expect(rowsOf(page).locator(".record-value")).toHaveText(['{"id":7}', own]);
 
   await demo.shell("headwater consume dec-envelope -e -g dec-group; echo a | headwater produce dec-envelope --transactional-id dec-txn");
   const last = async (topic: string, text: string): Promise<unknown> => {
-    const rows = await readAll(demo, query(topic, { filter: { text } }));
+    const rows = await readAll(demo, query(topic, { ...decoders("detect", "detect"), filter: { text } }));
     expect(rows.flatMap((it) => it.key?.problem ?? it.value?.problem ?? [])).toEqual([]);
     const row = rows.findLast((it) => /OffsetCommit|TransactionLog/.test(it.key?.text ?? ""));
     return [row?.key?.text, row?.value?.text].map((it) => JSON.parse(it ?? "null"));

@@ -53,22 +53,15 @@ pub(super) enum RecordFormat {
     TransactionState,
 }
 
-impl RecordFormat {
-    /// The format that `Detect` stands for in one of the brokers' topics.
-    fn in_topic(self, topic: &str) -> RecordFormat {
-        match (self, topic) {
-            (RecordFormat::Detect, "__consumer_offsets") => RecordFormat::ConsumerOffsets,
-            (RecordFormat::Detect, "__transaction_state") => RecordFormat::TransactionState,
-            _ => self,
-        }
-    }
-}
-
 #[derive(Clone, Copy, Default, Deserialize, TS)]
 pub(super) struct RecordFormats {
     key: RecordFormat,
     value: RecordFormat,
     headers: RecordFormat,
+    /// Whether `Detect` also decodes Connect's envelope and the brokers' topics. The pages ask for it. Programs written
+    /// for 0.1.1 do not, and expect those records unchanged.
+    #[ts(optional)]
+    detects_all: Option<bool>,
 }
 
 /// A key, a value, or the value of a header.
@@ -84,19 +77,35 @@ pub(super) struct Piece<'a> {
     part: Part,
     /// In the brokers' topics the record's key tells the type of its value.
     key: &'a [u8],
+    detects_envelope: bool,
 }
 
 impl RecordFormats {
+    fn detects_all(self) -> bool {
+        self.detects_all == Some(true)
+    }
+
+    /// The format that `Detect` stands for in one of the brokers' topics.
+    fn in_topic(self, format: RecordFormat, topic: &str) -> RecordFormat {
+        match topic {
+            _ if format != RecordFormat::Detect || !self.detects_all() => format,
+            "__consumer_offsets" => RecordFormat::ConsumerOffsets,
+            "__transaction_state" => RecordFormat::TransactionState,
+            _ => format,
+        }
+    }
+
     pub fn key(self, record: &Record) -> Option<Piece<'_>> {
         let (schema_header, topic, part) = (record.header(KEY_HEADER), record.topic(), Part::Key);
         Some(Piece {
             bytes: record.key()?,
-            format: self.key.in_topic(topic),
+            format: self.in_topic(self.key, topic),
             schema_header,
             is_value: false,
             topic,
             part,
             key: record.key().unwrap_or_default(),
+            detects_envelope: self.detects_all(),
         })
     }
 
@@ -105,12 +114,13 @@ impl RecordFormats {
             (record.header(VALUE_HEADER), record.topic(), Part::Value);
         Some(Piece {
             bytes: record.value()?,
-            format: self.value.in_topic(topic),
+            format: self.in_topic(self.value, topic),
             schema_header,
             is_value: true,
             topic,
             part,
             key: record.key().unwrap_or_default(),
+            detects_envelope: self.detects_all(),
         })
     }
 
@@ -127,6 +137,7 @@ impl RecordFormats {
                 topic,
                 part,
                 key: &[],
+                detects_envelope: false,
             };
             (header.key, header.value.map(piece))
         })
@@ -144,7 +155,7 @@ impl Piece<'_> {
     }
 
     fn may_be_envelope(&self) -> bool {
-        (self.is_value || self.part == Part::Key) && envelope::is_likely(self.bytes)
+        self.detects_envelope && envelope::is_likely(self.bytes)
     }
 
     /// Whether only a schema of the registry can tell the text of these bytes.
