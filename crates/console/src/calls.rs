@@ -93,7 +93,7 @@ impl Context for Arc<Request> {
 
 impl Calls {
     /// Adds a call that changes nothing.
-    pub fn read<I, O, F>(&mut self, name: &'static str, handler: fn(Arc<Session>, I) -> F)
+    pub fn read<C: Context, I, O, F>(&mut self, name: &'static str, handler: fn(C, I) -> F)
     where
         I: DeserializeOwned + TS + 'static,
         O: Serialize + TS + 'static,

@@ -1,11 +1,9 @@
 //! Estimates the memory of a call before its input is parsed.
 
+use headwater_formats::limits::AVRO_OUTPUT_BYTES_MAX;
 use headwater_http::internal::{Shape, Tier};
 
 const PRODUCE_PATH: &str = "/api/records/produce";
-/// The defaults of a schema can make a record much larger than its JSON.
-const DEFAULTS_WEIGHT: usize = 64 << 10;
-const DEFAULTS_BYTES_MAX: usize = headwater_formats::limits::AVRO_OUTPUT_BYTES_MAX;
 
 /// Any string may be a schema, a script or a condition, apart from those of a record without a schema.
 pub(crate) fn estimate(path: &str, body: &[u8]) -> (Tier, usize) {
@@ -16,10 +14,25 @@ pub(crate) fn estimate(path: &str, body: &[u8]) -> (Tier, usize) {
     // An escape may hide a letter of the format's name.
     let text = str::from_utf8(body).unwrap_or_default();
     let may_have_schema = [r#""schema""#, r"\u006", r"\u007"].iter().any(|it| text.contains(it));
-    let defaults = shape.tokens.saturating_mul(DEFAULTS_WEIGHT).min(DEFAULTS_BYTES_MAX);
     // Producing calls only the registry.
-    (
-        Tier::Middle,
-        if may_have_schema { shape.tree_with_strings().max(defaults) } else { shape.tree() },
-    )
+    (Tier::Middle, if may_have_schema { shape.tree_with_strings() } else { shape.tree() })
+}
+
+/// The memory to encode JSON with a stored schema. Its patterns are compiled, and its defaults may fill each object.
+pub(crate) fn of_encoding(json: &str, schema_bytes: usize) -> usize {
+    let defaults = Shape::of(json.as_bytes()).objects.saturating_mul(schema_bytes);
+    defaults.min(AVRO_OUTPUT_BYTES_MAX).max(schema_bytes)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_value_costs_as_much_as_its_schema() {
+        let huge = AVRO_OUTPUT_BYTES_MAX + 1;
+        assert_eq!(of_encoding("1", huge), huge);
+        assert_eq!(of_encoding("[{},{},{}]", 1 << 20), 3 << 20);
+        assert_eq!(of_encoding("[{},{},{}]", AVRO_OUTPUT_BYTES_MAX), AVRO_OUTPUT_BYTES_MAX);
+    }
 }

@@ -12,7 +12,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use futures_util::stream::{self, StreamExt};
 use headwater_http::Principal;
-use headwater_http::internal::{Need, PeerAddress, Permissions, Route};
+use headwater_http::internal::{Memory, Need, PeerAddress, Permissions, Reservation, Route, Tier};
 use serde_json::Value;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock};
@@ -33,6 +33,7 @@ pub(crate) struct Caller {
     shared: Arc<Shared>,
     /// With single sign-on, all logins of a person share the session.
     sso_login: Option<LoginId>,
+    memory: Memory,
 }
 
 impl FromRequestParts<Arc<Shared>> for Caller {
@@ -41,6 +42,8 @@ impl FromRequestParts<Arc<Shared>> for Caller {
     async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Outcome<Caller> {
         let peer = Extension::<PeerAddress>::from_request_parts(parts, &()).await;
         let Extension(PeerAddress(address)) = peer.map_err(Failure::unavailable)?;
+        let memory = Extension::<Memory>::from_request_parts(parts, &()).await;
+        let Extension(memory) = memory.map_err(Failure::unavailable)?;
         shared.check_enabled()?;
         let (session, sso_login) = match (&shared.callers, &shared.sso) {
             (None, _) => (Logins::session(shared, &parts.headers, address).await?, None),
@@ -57,7 +60,7 @@ impl FromRequestParts<Arc<Shared>> for Caller {
             session.ok_or_else(|| Failure::new(StatusCode::UNAUTHORIZED, "Log in first"))?;
         let log = Permissions::unrestricted(SERVICE, session.principal.clone()).at(address);
         let (headers, shared) = (parts.headers.clone(), Arc::clone(shared));
-        Ok(Caller { session, log, headers, shared, sso_login })
+        Ok(Caller { session, log, headers, shared, sso_login, memory })
     }
 }
 
@@ -110,6 +113,17 @@ impl Request {
 
     pub fn session(&self) -> &Arc<Session> {
         &self.caller.session
+    }
+
+    /// Waits for the memory of one step. The caller must not call a service while it holds the reservation.
+    pub async fn reserve(&self, bytes: usize) -> Outcome<Reservation> {
+        let reserved = self.caller.memory.reserve(Tier::Low, bytes).await;
+        reserved.map_err(|(status, message)| Failure::new(status, message))
+    }
+
+    /// Raises the call's own memory to `bytes`, for records that its input did not show.
+    pub fn grow_to(&self, bytes: usize) -> Outcome<()> {
+        self.caller.memory.grow_to(bytes).map_err(|(status, message)| Failure::new(status, message))
     }
 
     /// Runs work that changes nothing, if the caller has the route's permission.

@@ -6,6 +6,8 @@ use super::sample::RecordSample;
 use crate::api::internal_topics;
 use crate::calls::{Long, Named};
 use crate::failure::{Failure, Outcome};
+use crate::memory;
+use crate::request::Request;
 use crate::services::Kind;
 use crate::session::Session;
 use headwater_client::ErrorCode;
@@ -21,7 +23,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use ts_rs::TS;
 
-/// The topic's own limit usually refuses a record first.
+/// The topic's own limit usually rejects a record first.
 const RECORD_BYTES_MAX: usize = 16 << 20;
 const DELIVERY_TIME_MAX: Duration = Duration::from_secs(40);
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(15);
@@ -66,15 +68,17 @@ pub(super) struct ProducedRecord {
     offset: Option<Long>,
 }
 
-pub(super) async fn produce(session: Arc<Session>, input: NewRecord) -> Outcome<ProducedRecord> {
+pub(super) async fn produce(request: Arc<Request>, input: NewRecord) -> Outcome<ProducedRecord> {
+    let (session, mut encoded) = (Arc::clone(request.session()), 0);
     Leaders::of(&session.admin, &input.topic, input.partition).await?;
     internal_topics::refuse(&session, &input.topic, "headwater produce").await?;
     let (keys, values) = (format!("{}-key", input.topic), format!("{}-value", input.topic));
-    let key = encode(&session, "The key", &keys, input.key).await?;
-    let value = encode(&session, "The value", &values, input.value).await?;
+    let key = encode(&request, "The key", &keys, input.key, &mut encoded).await?;
+    let value = encode(&request, "The value", &values, input.value, &mut encoded).await?;
     let mut headers = Vec::new();
     for (name, payload) in input.headers {
-        let value = encode(&session, &format!("The header {name}"), &values, payload).await?;
+        let value =
+            encode(&request, &format!("The header {name}"), &values, payload, &mut encoded).await?;
         headers.push((name, value));
     }
     let headers = headers
@@ -104,11 +108,13 @@ pub(super) fn producer(session: &Session) -> Outcome<Producer> {
         .map_err(Failure::unavailable)
 }
 
+/// `encoded` counts the bytes that schemas have written. Defaults can make them many more than their JSON has.
 async fn encode(
-    session: &Session,
+    request: &Request,
     part: &str,
     own_subject: &str,
     payload: Option<NewPayload>,
+    encoded: &mut usize,
 ) -> Outcome<Option<Vec<u8>>> {
     let Some(payload) = payload else { return Ok(None) };
     let bytes = match payload {
@@ -121,11 +127,16 @@ async fn encode(
             from_hex(&text).ok_or_else(|| "must be pairs of hex digits".to_owned())
         }
         NewPayload::Schema { text, id, message, subject } => {
-            let subject = subject.as_deref().unwrap_or(own_subject);
+            let (session, subject) = (request.session(), subject.as_deref().unwrap_or(own_subject));
             session.may_read_schema(subject, SchemaId::Id(id)).await?;
             let writer =
                 RecordWriter::with_id_in(registry(session)?, subject, id, message.as_deref()).await;
-            let bytes = writer.map_err(registry_failure)?.encode_json(text.as_bytes());
+            let writer = writer.map_err(registry_failure)?;
+            let _memory =
+                request.reserve(memory::of_encoding(&text, writer.schema_bytes())).await?;
+            let bytes = writer.encode_json(text.as_bytes());
+            *encoded += bytes.as_ref().map_or(0, Vec::len);
+            request.grow_to(*encoded)?;
             bytes.map_err(|error| format!("does not match its schema: {error}"))
         }
     };
@@ -159,12 +170,17 @@ pub(super) async fn schema_id(session: Arc<Session>, input: SubjectForTopic) -> 
 }
 
 /// A sample record for that schema.
-pub(super) async fn sample(session: Arc<Session>, input: SubjectForTopic) -> Outcome<RecordSample> {
-    let latest = latest(&session, input).await?;
-    let schema = registry(&session)?.parse(&latest.subject, &latest.definition).await;
+pub(super) async fn sample(request: Arc<Request>, input: SubjectForTopic) -> Outcome<RecordSample> {
+    let session = request.session();
+    let latest = latest(session, input).await?;
+    let schema = registry(session)?.parse(&latest.subject, &latest.definition).await;
     let schema = schema.map_err(registry_failure)?;
-    let sample = tokio::task::spawn_blocking(move || super::sample::of(&schema)).await;
-    let sample = sample.map_err(Failure::unavailable)?;
+    let memory = request.reserve(schema.estimated_bytes()).await?;
+    let sample = tokio::task::spawn_blocking(move || {
+        let _memory = memory;
+        super::sample::of(&schema)
+    });
+    let sample = sample.await.map_err(Failure::unavailable)?;
     sample.map_err(|reason| Failure::bad(format!("Cannot make a sample for this schema: {reason}")))
 }
 

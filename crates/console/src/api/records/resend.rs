@@ -76,6 +76,8 @@ pub(super) async fn resend(request: Arc<Request>, input: Resend) -> Outcome<Rese
     };
     let items = worker::start(Arc::clone(&session), Length::Short, work).await?;
     let records = worker::only(items).await?;
+    // The producer copies each record.
+    request.grow_to(2 * records.iter().map(Outgoing::bytes).sum::<usize>())?;
     let absent = records.iter().find_map(|it| it.partition.filter(|it| !partitions.contains(it)));
     if let Some(absent) = absent {
         return Err(Failure::bad(format!("The topic {target} has no partition {absent}"))

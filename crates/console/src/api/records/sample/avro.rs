@@ -13,7 +13,10 @@ fn value(types: &Types, id: NodeId, walk: &mut Walk<NodeId>) -> Option<Vec<u8>> 
     Some(match types.kind(id) {
         Kind::Null => Vec::new(),
         Kind::Boolean | Kind::Int | Kind::Long => vec![0],
-        Kind::Enum { symbols, .. } => symbols.first().map(|_| vec![0])?,
+        Kind::Enum { symbols, .. } => {
+            walk.spend(symbols.first()?.len());
+            vec![0]
+        }
         Kind::Float => vec![0; 4],
         Kind::Double => vec![0; 8],
         // A decimal needs one byte.
@@ -37,6 +40,8 @@ fn value(types: &Types, id: NodeId, walk: &mut Walk<NodeId>) -> Option<Vec<u8>> 
             branches.into_iter().find_map(encode)?
         }
         Kind::Record { fields, .. } => {
+            // The JSON repeats the names in each record.
+            walk.spend(fields.iter().map(|field| field.name.len()).sum());
             let values: Vec<Vec<u8>> = walk.within(id, |walk| {
                 fields.iter().map(|field| value(types, field.node, walk)).collect()
             })?;

@@ -180,4 +180,16 @@ mod tests {
         let text = format!("syntax = \"proto3\"; {levels} message M16 {{}}");
         assert!(valid(Protobuf, &text).to_string().len() < 100_000);
     }
+
+    #[test]
+    fn a_long_name_counts_each_time_that_it_occurs() {
+        let field = json!({"name": "n".repeat(100_000), "type": "int"});
+        let mut schema = json!({"type": "record", "name": "R0", "fields": [field]});
+        for level in 1..8 {
+            let again = json!({"name": "b", "type": format!("R{}", level - 1)});
+            let fields = json!([{"name": "a", "type": schema}, again]);
+            schema = json!({"type": "record", "name": format!("R{level}"), "fields": fields});
+        }
+        assert!(sample(Avro, &schema.to_string()).err().unwrap().contains("too large"));
+    }
 }

@@ -18,6 +18,8 @@ fn message(kind: &MessageDescriptor, walk: &mut Path) -> Option<DynamicMessage> 
         return None;
     }
     walk.within(kind.clone(), |walk| {
+        // The JSON repeats the names in each message, also those of fields without a value.
+        walk.spend(kind.fields().map(|field| field.name().len() + field.json_name().len()).sum());
         let (mut sample, mut chosen) = (DynamicMessage::new(kind.clone()), Vec::new());
         for field in kind.fields() {
             let oneof = field.containing_oneof();
