@@ -183,9 +183,9 @@ mod tests {
 
     #[test]
     fn a_long_name_counts_each_time_that_it_occurs() {
-        let field = json!({"name": "n".repeat(100_000), "type": "int"});
+        let field = json!({"name": "n".repeat(1_000), "type": "int"});
         let mut schema = json!({"type": "record", "name": "R0", "fields": [field]});
-        for level in 1..8 {
+        for level in 1..10 {
             let again = json!({"name": "b", "type": format!("R{}", level - 1)});
             let fields = json!([{"name": "a", "type": schema}, again]);
             schema = json!({"type": "record", "name": format!("R{level}"), "fields": fields});
