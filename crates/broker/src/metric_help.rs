@@ -13,7 +13,7 @@ const HELP: &[(&str, &str)] = &[
     ("headwater_consumergroup_info", "Always 1; the labels have the group's type and state."),
     (
         "headwater_consumergroup_offsets_out_of_range",
-        "Committed offsets of a group that lie before the start of their log or behind its end.",
+        "Committed offsets of a group that lie before the start of their log or beyond its end.",
     ),
     ("headwater_controller_refused_inputs_total", "Input of peers that the controller refused."),
     ("headwater_log_damaged_partitions", "Partitions whose log is damaged and needs a repair."),

@@ -26,6 +26,9 @@ use std::sync::Arc;
 /// Slices of memory given at once; more become a range of the file.
 const MEMORY_SLICES_MAX: usize = 64;
 
+/// A larger batch is not a transaction marker.
+const MARKER_BYTES_MAX: usize = 128;
+
 /// Ends of reads that are remembered.
 const CURSORS_MAX: usize = 8;
 
@@ -102,12 +105,16 @@ impl Log {
         Ok(read)
     }
 
-    /// Whether the range holds a record that is neither a marker nor aborted. It reads only headers.
+    /// Whether the range holds a record that is neither a marker nor aborted. It reads only headers. An aborted
+    /// record may count if its marker lies beyond the range.
     ///
     /// # Errors
     /// The files cannot be read.
     #[doc(hidden)]
     pub fn has_records(&self, range: Range<Offset>) -> Result<bool, ReadError> {
+        if self.ends_in_record(&range) {
+            return Ok(true);
+        }
         let aborted = self.aborted_transactions(range.clone())?;
         let is_aborted = |head: &Head| {
             let mut own = aborted.iter().filter(|it| it.producer.0 == head.producer);
@@ -127,6 +134,17 @@ impl Log {
             }
         }
         Ok(false)
+    }
+
+    /// Whether the tail shows that the range ends in a batch of records. Then no file is read.
+    fn ends_in_record(&self, range: &Range<Offset>) -> bool {
+        let Some(active) = &self.active else { return false };
+        let last = active.tail.from(range.end.0.saturating_sub(1)).and_then(|mut it| it.next());
+        let last = last.filter(|batch| batch.base < range.end.0 && batch.last >= range.start.0);
+        last.is_some_and(|batch| match batch.bytes.as_deref().and_then(Head::parse) {
+            Some(head) => head.count > 0 && !head.is_control(),
+            None => batch.size > MARKER_BYTES_MAX,
+        })
     }
 
     fn read_wanted(

@@ -47,7 +47,7 @@ pub struct OffsetStatus {
     pub committed: i64,
     /// Committed records that it has not read; `None` where this broker does not know the log's end:
     /// another one leads it, or nobody has touched it since the start. Then it is being opened now.
-    /// It is also `None` if the committed offset lies behind the log's end.
+    /// It is also `None` if the committed offset lies beyond the log's end.
     pub lag: Option<i64>,
 }
 
