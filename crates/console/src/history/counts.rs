@@ -18,7 +18,7 @@ pub(crate) struct Counted {
 pub(crate) struct Lag {
     /// `None` if it is known in no partition.
     pub records: Option<Counted>,
-    /// The number of committed offsets that lie before the start of their log or behind its end.
+    /// The number of committed offsets that lie before the start of their log or beyond its end.
     pub out_of_range: usize,
 }
 
@@ -59,6 +59,8 @@ impl From<internal::Lag> for Lag {
 impl From<&Partition> for Lag {
     fn from(row: &Partition) -> Lag {
         let counted = |lag| Counted { value: Long(lag), is_estimate: row.lag_is_estimate };
-        Lag { records: row.lag.map(counted), out_of_range: row.out_of_range.into() }
+        // Beyond the log's end the lag is unknown.
+        let lag = row.lag.filter(|_| row.committed <= row.end);
+        Lag { records: lag.map(counted), out_of_range: row.out_of_range.into() }
     }
 }

@@ -65,12 +65,12 @@ pub struct Partition {
     pub end: Option<i64>,
     /// The log's first offset.
     pub start: Option<i64>,
-    /// The records that the group can still read. Null if the committed offset lies behind the end.
+    /// The records that the group can still read. It is 0 if the committed offset lies beyond the end.
     pub lag: Option<i64>,
     /// Whether `lag` counts offsets, so that it may include transaction markers, and aborted or compacted records.
     /// It is exact if it is small and the client may read the topic.
     pub lag_is_estimate: bool,
-    /// Whether the committed offset lies before the start or behind the end. `auto.offset.reset` then decides where
+    /// Whether the committed offset lies before the start or beyond the end. `auto.offset.reset` then decides where
     /// the group continues.
     pub out_of_range: bool,
     /// The member that owns the partition.
@@ -164,7 +164,7 @@ fn described(
             metadata: place.map(|place| place.metadata.clone()).filter(|text| !text.is_empty()),
             end: log.map(|log| log.end),
             start: log.map(|log| log.start),
-            lag: count.map(|count| count.records),
+            lag: lag.map(|_| count.map_or(0, |count| count.records)),
             lag_is_estimate: count.is_some_and(|count| count.is_estimate),
             out_of_range: lag.is_some_and(|lag| lag.is_out_of_range),
             member: owner.map(|member| member.id.clone()),
@@ -214,7 +214,7 @@ mod tests {
         let logs = [(key(0), 0..10), (key(1), 0..7), (key(3), 0..5)].into();
         let group = described(group, &committed.into(), &logs, &BTreeMap::new());
         let lags: Vec<_> = group.partitions.iter().map(|row| row.lag).collect();
-        assert_eq!(lags, [Some(6), None, None, None]);
+        assert_eq!(lags, [Some(6), Some(0), None, None]);
         let outside: Vec<_> = group.partitions.iter().map(|row| row.out_of_range).collect();
         assert_eq!(outside, [false, true, false, false]);
         assert_eq!(group.lag, Some(6));

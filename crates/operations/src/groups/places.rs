@@ -40,7 +40,7 @@ pub async fn logs(
     partitions: &BTreeSet<PartitionKey>,
     errors: &mut Vec<Error>,
 ) -> BTreeMap<PartitionKey, Range<i64>> {
-    // The starts come first, so that none lies behind its end. A partition that has failed is not asked again.
+    // The starts come first, so that none lies beyond its end. A partition that has failed is not asked again.
     let starts = places(admin, partitions, OffsetSpec::Earliest, errors).await;
     let answered: BTreeSet<_> = starts.keys().cloned().collect();
     let mut logs = BTreeMap::new();

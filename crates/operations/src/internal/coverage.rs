@@ -45,9 +45,9 @@ pub struct Count {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_structs, reason = "only our own crates use it")]
 pub struct Lag {
-    /// The records that the group can still read. `None` behind the log's end, where `auto.offset.reset` decides.
+    /// The records that the group can still read. `None` beyond the log's end, where `auto.offset.reset` decides.
     pub count: Option<Count>,
-    /// Whether the committed offset lies before the log's start or behind its end.
+    /// Whether the committed offset lies before the log's start or beyond its end.
     pub is_out_of_range: bool,
 }
 

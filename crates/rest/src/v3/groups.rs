@@ -159,9 +159,7 @@ impl Lags {
         let (mut rows, hidden): (Vec<_>, Vec<_>) =
             rows.partition(|row| call.caller.may_describe(&row.topic));
         check_complete(report.errors, &hidden)?;
-        rows.retain(|row| row.committed.is_some() && row.end.is_some());
-        // Confluent's form needs a number. The two offsets show that a group is behind the log's end.
-        rows.iter_mut().for_each(|row| row.lag = row.lag.or(Some(0)));
+        rows.retain(|row| row.lag.is_some());
         rows.sort_by_key(|row| std::cmp::Reverse(row.lag));
         Ok(Self { group, own, rows })
     }

@@ -65,7 +65,7 @@ impl Describe {
 fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
     // What went wrong stands on standard error.
     for group in report.groups.iter().filter(|group| group.error.is_none()) {
-        let unknown = group.partitions.iter().filter(|it| it.lag.is_none() && !it.out_of_range);
+        let unknown = group.partitions.iter().filter(|it| it.lag.is_none());
         let outside = group.partitions.iter().filter(|it| it.out_of_range).count();
         let facts = [
             group.kind.clone(),
