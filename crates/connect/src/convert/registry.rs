@@ -20,6 +20,8 @@ use std::sync::{Arc, LazyLock};
 const NOT_PERMITTED: u32 = 42205;
 /// The pairs of a topic and an id that a converter keeps. A full cache starts again.
 const READERS_MAX: usize = 10_000;
+/// The estimated memory of their schemas.
+const READERS_BYTES_MAX: usize = 128 << 20;
 
 pub(super) const fn flag(name: &'static str, doc: &'static str) -> Setting {
     Setting::new(name, Kind::Boolean, doc)
@@ -150,6 +152,7 @@ pub(super) struct RegistryConverter {
     /// By topic, because the topic's subject chooses the context of an id.
     readers: BTreeMap<String, BTreeMap<SchemaId, Reader>>,
     readers_count: usize,
+    readers_bytes: usize,
 }
 
 /// Reads the records of one schema.
@@ -213,6 +216,7 @@ impl RegistryConverter {
             writers: Writers::default(),
             readers: BTreeMap::new(),
             readers_count: 0,
+            readers_bytes: 0,
         })
     }
 
@@ -332,10 +336,11 @@ impl RegistryConverter {
         }
         let subject = Box::pin(self.client.subject_for(topic, self.part, id, rest.clone())).await?;
         let schema = Box::pin(self.schema(&subject, id, topic)).await?;
-        if self.readers_count >= READERS_MAX {
-            (self.readers, self.readers_count) = Default::default();
+        if self.readers_count >= READERS_MAX || self.readers_bytes > READERS_BYTES_MAX {
+            (self.readers, self.readers_count, self.readers_bytes) = Default::default();
         }
         self.readers_count += 1;
+        self.readers_bytes = self.readers_bytes.saturating_add(schema.estimated_bytes());
         let of_topic = self.readers.entry(topic.to_owned()).or_default();
         of_topic
             .entry(id)

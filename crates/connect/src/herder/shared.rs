@@ -58,8 +58,12 @@ pub(super) struct Shared {
 impl Shared {
     /// Tells the tasks which registries the workers have announced.
     pub fn update_node_registries(&self) {
-        if self.node_registry.is_some() {
-            self.statuses.read(|it| self.runtime.set_node_registries(it.registries()));
+        if let Some(own) = &self.node_registry {
+            // The topic may still have this worker's URL from before its restart.
+            self.statuses.read(|it| {
+                let others = it.other_registries(&self.worker_id);
+                self.runtime.set_node_registries(others.chain([own.clone()]));
+            });
         }
     }
 }

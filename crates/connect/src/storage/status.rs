@@ -12,7 +12,7 @@ const TASK: &str = "status-task-";
 const TOPIC: &str = "status-topic-";
 /// A topic's name has no colon.
 const AFTER_TOPIC: &str = ":connector-";
-/// The worker's id follows. Java's workers skip such a record.
+/// The worker's id follows. Java's workers and those of 0.1.1 skip such a record with a warning.
 const REGISTRY: &str = "status-registry-";
 const REGISTRY_FORMAT: u32 = 1;
 
@@ -160,9 +160,9 @@ impl Statuses {
         own.collect()
     }
 
-    /// The URLs of the registries on the workers' nodes.
-    pub fn registries(&self) -> impl Iterator<Item = String> {
-        self.registries.values().cloned()
+    /// The URLs of the registries on the other workers' nodes.
+    pub fn other_registries(&self, worker_id: &str) -> impl Iterator<Item = String> {
+        self.registries.iter().filter(move |it| it.0 != worker_id).map(|it| it.1.clone())
     }
 
     /// The record that announces or withdraws the registry on a worker's node, unless the topic has it.

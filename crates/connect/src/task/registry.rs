@@ -54,8 +54,13 @@ pub(super) fn inherit(worker: &Properties, own: &mut Properties, origin: Origin)
     true
 }
 
-/// The URL of the worker's registry, if that is on the worker's `host`.
+/// The URL of the worker's registry, if that is on the worker's `host` and needs its login or TLS settings.
+///
+/// Without those, a converter can call any node itself, and its URL stays as it is.
 pub(super) fn on_host(worker: &Properties, host: &str) -> Option<String> {
+    if select(worker, &[TLS, USER, TOKEN]).is_empty() {
+        return None;
+    }
     let [(url, "")] = urls(worker.get(URL.name)?).collect::<Vec<_>>()[..] else { return None };
     let (own, port) = url.split_once("://")?.1.rsplit_once(':')?;
     let own = own.trim_matches(['[', ']']);
@@ -158,7 +163,9 @@ mod tests {
             ("https://user:secret@a:1", false),
             ("https://a:1/contexts/.eu", false),
         ] {
-            let worker = properties(&format!("schema.registry.url={urls}"));
+            let open = format!("schema.registry.url={urls}");
+            assert_eq!(on_host(&properties(&open), "a"), None);
+            let worker = properties(&format!("{open} basic.auth.user.info=u:p"));
             assert_eq!(on_host(&worker, "a").as_deref(), is_own.then_some(urls));
         }
     }

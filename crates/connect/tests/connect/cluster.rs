@@ -193,9 +193,10 @@ async fn a_connector_that_names_the_registry_of_another_node_uses_that_of_its_wo
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
     let other = format!("schema.registry.url=http://{}", socket.local_addr().unwrap());
-    worker(&broker, &other).start().await.unwrap().shutdown().await;
+    let login = "basic.auth.user.info=worker:secret";
+    worker(&broker, &format!("{other} {login}")).start().await.unwrap().shutdown().await;
 
-    let own = format!("schema.registry.url={}", registry.url());
+    let own = format!("schema.registry.url={} {login}", registry.url());
     let own = worker(&broker, &own).start().await.unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), "a line\n").unwrap();
