@@ -1,4 +1,4 @@
-//! The calls of Confluent's API, one method each. Only `last_subjects_of` uses a cache.
+//! The calls of Confluent's API, one method each. Only the lists of an id's subjects use a cache.
 
 use crate::client::RegistryClient;
 use crate::error::{RegistryError, found, understood};
@@ -134,20 +134,21 @@ impl RegistryClient {
     }
 
     /// The subjects that have a version with this id, in alphabetical order. `subject` chooses the context, as in
-    /// [`by_id_in`](Self::by_id_in).
+    /// [`by_id_in`](Self::by_id_in). If the client has cached the schema, the context of that schema counts.
     pub async fn subjects_of(
         &self,
         subject: &str,
         id: i32,
         deleted: Deleted,
     ) -> Outcome<Vec<String>> {
-        self.get(&holders_path(subject, id, deleted)).await.map(names_of)
+        self.get(&holders_path(&self.origin_of(subject, id), id, deleted)).await.map(names_of)
     }
 
     /// As [`subjects_of`](Self::subjects_of) with deleted versions. While the registry is down, its last answer counts.
     #[doc(hidden)]
     pub async fn last_subjects_of(&self, subject: &str, id: i32) -> Outcome<Vec<String>> {
-        let answer = self.get_or_last(&holders_path(subject, id, Deleted::Included)).await?;
+        let path = holders_path(&self.origin_of(subject, id), id, Deleted::Included);
+        let answer = self.get_or_last(&path).await?;
         Vec::<Holder>::deserialize(&*answer).map(names_of).map_err(|error| self.unexpected(&error))
     }
 

@@ -33,6 +33,7 @@ pub struct RecordReader {
 #[derive(Debug)]
 struct Found {
     subject: String,
+    origin: String,
     schema: ParsedSchema,
 }
 
@@ -194,7 +195,7 @@ impl RecordReader {
                         Codec::with_indexes(schema, indexes).map_err(RegistryError::record)?
                     }
                 };
-                self.codecs.keep(topic, key, codec.into())
+                self.codecs.keep_weighing(topic, key, codec.into(), schema.estimated_bytes())
             }
         };
         let body = BodyForm::of(schema).for_codec(body);
@@ -213,11 +214,15 @@ impl RecordReader {
                 "" => String::new(),
                 _ => registry.subject_by(self.subjects, topic, self.part, frame).await?,
             };
-            let schema = registry.schema_in(&subject, id).await?;
-            Ok::<_, RegistryError>(Found { subject, schema })
+            let resolved = registry.readable(&subject, id).await?;
+            let (origin, schema) = (resolved.origin.clone(), resolved.schema.clone());
+            Ok::<_, RegistryError>(Found { subject, origin, schema })
         };
         match lookup.await {
-            Ok(found) => Ok(self.schemas.keep(topic, id, found.into())),
+            Ok(found) => {
+                let weight = found.schema.estimated_bytes();
+                Ok(self.schemas.keep_weighing(topic, id, found.into(), weight))
+            }
             Err(error) if error.is_bad_record() && self.remembers_unknown => {
                 Err(self.unknown.keep(topic, id, (Instant::now(), error)).1)
             }
@@ -235,6 +240,12 @@ impl Framed {
     /// The subject under which the reader has looked the id up. It is empty without a topic.
     pub fn subject(&self) -> &str {
         &self.found.subject
+    }
+
+    /// The `subject` for a permission check, as [`RegistryClient::origin_of`] gives it.
+    #[doc(hidden)]
+    pub fn origin(&self) -> &str {
+        &self.found.origin
     }
 
     /// The format of the writer's schema.

@@ -12,7 +12,7 @@ pub const REFERENCES_MAX: usize = 1_000;
 pub const REFERENCES_BYTES_MAX: usize = 64 << 20;
 /// The entries of each cache, unless `max.schemas.per.subject` says otherwise.
 pub const CACHED_MAX: usize = 1_000;
-/// The estimated memory of the client's parsed schemas.
+/// The estimated memory of the parsed schemas in one cache.
 pub(crate) const CACHED_WEIGHT_MAX: usize = 128 << 20;
 /// The time for one request, unless `http.read.timeout.ms` says otherwise.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -24,7 +24,7 @@ pub const RETRY_PAUSE: Duration = Duration::from_secs(1);
 pub const RETRY_PAUSE_MAX: Duration = Duration::from_secs(20);
 /// The client waits so long for a subject's config or a schema's subjects if it has an earlier answer.
 pub const RENEWAL_TIME_MAX: Duration = Duration::from_secs(2);
-/// After such a wait in vain, it uses the earlier answer for so long.
+/// After such a timeout, it uses the earlier answer for so long.
 pub const RENEWAL_PAUSE: Duration = Duration::from_secs(15);
 /// A registry may cut its list of subjects. The client asks for more after a list of at least this length.
 pub const PAGE_SUBJECTS_MIN: usize = 1_000;

@@ -24,6 +24,8 @@ const DEFAULT_CONTEXT: &str = ":.:";
 pub(crate) struct Resolved {
     /// The subject of the lookup, in the context where the registry has found the id.
     pub subject: String,
+    /// A `subject` for other calls that always finds this schema: its context, if the registry has named that.
+    pub origin: String,
     pub definition: Definition,
     pub schema: ParsedSchema,
 }
@@ -57,8 +59,26 @@ impl RegistryClient {
         subject: &str,
         id: SchemaId,
     ) -> Result<ParsedSchema, RegistryError> {
+        Ok(self.readable(subject, id).await?.schema.clone())
+    }
+
+    pub(crate) async fn readable(
+        &self,
+        subject: &str,
+        id: SchemaId,
+    ) -> Result<Arc<Resolved>, RegistryError> {
         let resolved = self.for_record(subject, id).await?;
-        check_readable(id, &resolved.definition).map(|()| resolved.schema.clone())
+        check_readable(id, &resolved.definition).map(|()| resolved)
+    }
+
+    /// The `subject` for a permission check of the schema that this client uses for the id.
+    ///
+    /// A caller can register the subject in another context, until it has the id there. The registry then answers
+    /// about her schema, while the cache still has the first one.
+    #[doc(hidden)]
+    pub fn origin_of(&self, subject: &str, id: i32) -> String {
+        let cached = self.0.schemas.get(subject, &SchemaId::Id(id));
+        cached.map_or_else(|| subject.to_owned(), |it| it.origin.clone())
     }
 
     /// The subject for an id in `topic`, by the client's strategy. `rest` has the bytes after the id, or none.
@@ -112,6 +132,11 @@ impl RegistryClient {
             SchemaId::Id(number) => self.fetch_id(subject, number).await?,
             guid => self.fetch_guid(subject, &guid.to_string()).await?,
         };
+        let origin = match holder.as_deref().filter(|_| !subject.is_empty()).map(context_of) {
+            Some("") => context_of(subject).to_owned(),
+            Some(context) => context.to_owned(),
+            None => subject.to_owned(),
+        };
         let full_name = match holder {
             Some(holder) if name_of(subject).is_empty() => holder,
             Some(holder) => format!("{}{}", context_of(&holder), name_of(subject)),
@@ -119,7 +144,7 @@ impl RegistryClient {
         };
         let schema = self.parse(&full_name, &definition).await?;
         let weight = schema.estimated_bytes();
-        let resolved = Resolved { subject: full_name, definition, schema };
+        let resolved = Resolved { subject: full_name, origin, definition, schema };
         Ok(self.0.schemas.keep_weighing(subject, id, resolved.into(), weight))
     }
 

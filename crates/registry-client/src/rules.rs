@@ -73,7 +73,10 @@ impl RegistryClient {
         let config = self.config_for_writer(subject).await?;
         let sets =
             [config.get("defaultRuleSet"), schema.rule_set.as_ref(), config.get("overrideRuleSet")];
-        for rule in for_writes(sets) {
+        // An override changes only new versions, so it cannot disable a rule that this schema has.
+        let mut rules = for_writes([None, schema.rule_set.as_ref(), None]);
+        rules.extend(for_writes(sets));
+        for rule in rules {
             let (name, rule_type) = (rule.text("name"), rule.text("type"));
             if rule.list == DOMAIN && !rule_type.to_ascii_uppercase().contains("ENCRYPT") {
                 if self.0.reported.get(subject, &name.to_owned()).is_none() {
@@ -91,7 +94,7 @@ impl RegistryClient {
                 let owner = if subject.is_empty() { "the schema" } else { subject };
                 return Err(RegistryError::Rule(format!(
                     "the rule {name} ({rule_type}) of {owner} requires encryption, and Headwater would write plain \
-                     text: write with a serializer that runs the rule, or disable the rule"
+                     text: write with a serializer that runs the rule, or disable the rule in a new version"
                 )));
             }
         }

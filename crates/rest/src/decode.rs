@@ -116,7 +116,7 @@ impl Decoders {
         let header = record.header(reader.header());
         let framed = reader.open_in(record.topic(), payload.unwrap_or_default(), header).await;
         let framed = framed.map_err(failed)?.ok_or_else(unframed)?;
-        caller.need_schema(framed.id(), framed.subject(), record.topic()).await.map_err(|it| {
+        caller.need_schema(framed.id(), framed.origin(), record.topic()).await.map_err(|it| {
             match it.error_code {
                 code::UNAUTHORIZED => Undecoded::Denied(it.message),
                 code::INVALID_SCHEMA | code::SERIALIZATION => Undecoded::Record(it.message),

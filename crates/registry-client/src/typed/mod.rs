@@ -212,7 +212,8 @@ impl<T> SchemaCodec<T> {
             RegistryError::Record(format!("schema {id} cannot be read: {error}"))
         })?;
         let form = BodyForm::of(&schema);
-        Ok(self.readings.keep(topic, writer, Arc::new(move |body| convert(form.for_codec(body)))))
+        let convert: Convert = Arc::new(move |body| convert(form.for_codec(body)));
+        Ok(self.readings.keep_weighing(topic, writer, convert, schema.estimated_bytes()))
     }
 
     fn check_type(&self, other: &ParsedSchema) -> Outcome<()> {

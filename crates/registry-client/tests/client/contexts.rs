@@ -57,6 +57,21 @@ async fn an_id_counts_in_the_context_of_its_subject_also_while_the_registry_is_d
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_permission_check_concerns_the_cached_schema() {
+    let registry = two_contexts().await;
+    let client = impatient(&registry.url());
+    let reader = RecordReader::new(&client, Part::Value);
+    assert_eq!(read(&reader, "mine", BYTES).await, IN_DEFAULT);
+    assert_eq!(client.register(":.own:mine-value", &record("Mine", "")).await.unwrap(), 1);
+    let framed = reader.open_in("mine", BYTES.into(), None).await.unwrap().unwrap();
+    for (client, subject) in [(client, "mine-value"), (impatient(&registry.url()), framed.origin())]
+    {
+        let holders = client.subjects_of(subject, 1, Deleted::Included).await.unwrap();
+        assert_eq!(holders, ["ledger-value"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_reference_counts_in_the_context_of_its_referrer() {
     let registry = start().await.unwrap();
     let client = impatient(&registry.url());

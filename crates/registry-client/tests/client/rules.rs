@@ -77,6 +77,18 @@ async fn only_an_enabled_rule_that_would_encrypt_something_stops_a_writer() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_override_does_not_disable_the_rule_of_an_older_schema() {
+    let registry = start().await.unwrap();
+    let (client, mut schema) = (impatient(&registry.url()), record("User", TAGGED));
+    schema.rule_set = Some(rules("domainRules", &json!({})));
+    let id = client.register("t-value", &schema).await.unwrap();
+    let (mut config, disabled) = (Config::default(), json!({ "disabled": true }));
+    config.others.insert("overrideRuleSet".into(), rules("domainRules", &disabled));
+    client.set_config(None, &config).await.unwrap();
+    assert!(is_rejected(RecordWriter::with_id_in(&client, "t-value", id, None).await, "t-value"));
+}
+
 #[derive(serde::Serialize, serde::Deserialize)]
 struct User {
     ssn: String,

@@ -355,7 +355,7 @@ impl Decoder {
             Ok(framed) => {
                 let framed =
                     framed.ok_or_else(|| bad("The bytes do not begin with a schema's id"))?;
-                return self.permit(framed.subject(), framed.id()).await.map(|()| framed);
+                return self.permit(framed.origin(), framed.id()).await.map(|()| framed);
             }
             Err(error) => error,
         };

@@ -128,9 +128,10 @@ async fn encode(
         }
         NewPayload::Schema { text, id, message, subject } => {
             let (session, subject) = (request.session(), subject.as_deref().unwrap_or(own_subject));
-            session.may_read_schema(subject, SchemaId::Id(id)).await?;
-            let writer =
-                RecordWriter::with_id_in(registry(session)?, subject, id, message.as_deref()).await;
+            let registry = registry(session)?;
+            let writer = RecordWriter::with_id_in(registry, subject, id, message.as_deref()).await;
+            // The check must concern the writer's schema. A denial hides the writer's error.
+            session.may_read_schema(&registry.origin_of(subject, id), SchemaId::Id(id)).await?;
             let writer = writer.map_err(registry_failure)?;
             let _memory =
                 request.reserve(memory::of_encoding(&text, writer.schema_bytes())).await?;
