@@ -35,6 +35,8 @@ headwater_settings::table! {
 
 /// The value of [`PREFIX`] that turns it off. An empty value may come from a variable that was not set.
 const NO_PREFIX: &str = "none";
+/// Only a prefix with this end keeps names apart from Kafka's users. `CN=`, for example, would give a node's name.
+const SEPARATOR: char = ':';
 /// The page to which the provider sends the browser back.
 const CALLBACK: &str = "/login/callback";
 const CLOCK_SKEW_MS: u64 = 60_000;
@@ -120,9 +122,9 @@ impl Provider {
             Security::from_properties(ssl.chain([("security.protocol".to_owned(), "SSL")]))
         });
         let prefix = if own.text(PREFIX) == NO_PREFIX { "" } else { own.text(PREFIX) };
-        if prefix.is_empty() {
-            let risk = "a person gets the ACLs of the Kafka user with the same name, so people must not be \
-                        able to choose their names at the provider";
+        if !prefix.ends_with(SEPARATOR) {
+            let risk = "without a prefix that ends in a colon, a person may get the ACLs of a Kafka user, so \
+                        people must not be able to choose their names at the provider";
             warnings.push(Finding::new(PREFIX.name, risk));
         }
         let scopes = own.text(SCOPES).split([',', ' ']).filter(|it| !["", "openid"].contains(it));
@@ -144,10 +146,11 @@ impl Provider {
         format!("{} {} {} {}", self.issuer, self.client_id, self.claim, self.prefix)
     }
 
-    /// Whether a person may have the permissions of an administrator or a service. Without a prefix, a name from the
-    /// provider could be that of such a Kafka user, so the settings must list it.
+    /// Whether a person may have the permissions of an administrator or a service. Without a [`SEPARATOR`], a name
+    /// from the provider could be that of such a Kafka user, so the settings must list it.
     pub fn may_be_privileged(&self, principal: &Principal) -> bool {
-        !self.prefix.is_empty() || self.privileged.iter().any(|name| name == principal.name())
+        self.prefix.ends_with(SEPARATOR)
+            || self.privileged.iter().any(|name| name == principal.name())
     }
 
     /// The provider's page at which the person logs in.
@@ -357,6 +360,8 @@ fn with_query(endpoint: &str, fields: &[(&str, &str)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use aws_lc_rs::hmac;
+    use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair};
     use serde_json::json;
 
     fn provider(claim: &str, prefix: &str) -> Provider {
@@ -385,6 +390,42 @@ mod tests {
         assert!(by_email.user(&claims(json!(false))).is_err());
         assert!(by_email.user(&claims(json!("false"))).is_err());
         assert!(by_email.user(&json!({"sub": "alice"})).is_err());
+    }
+
+    #[test]
+    fn only_a_prefix_with_a_colon_keeps_names_apart_from_privileged_users() {
+        for (prefix, is_apart) in [("sso:", true), (NO_PREFIX, false), ("CN=", false)] {
+            let provider = provider("sub", prefix);
+            let user = provider.user(&json!({"sub": "node"})).unwrap();
+            assert_eq!(provider.may_be_privileged(&Principal::user(&user)), is_apart, "{prefix}");
+        }
+    }
+
+    #[test]
+    fn a_token_needs_its_signature_issuer_audience_and_time() {
+        let key = Ed25519KeyPair::from_seed_unchecked(&[7; 32]).unwrap();
+        let x = URL_SAFE_NO_PAD.encode(key.public_key());
+        let keys = json!({"keys": [{"kty": "OKP", "crv": "Ed25519", "x": x}]}).to_string();
+        let part = |value: Value| URL_SAFE_NO_PAD.encode(value.to_string());
+        let claims = part(json!({"iss": "i", "aud": "a", "sub": "s", "iat": 1, "exp": 2}));
+        let sign = |algorithm: &str, signer: &dyn Fn(&[u8]) -> Vec<u8>| {
+            let signed = format!("{}.{claims}", part(json!({"alg": algorithm})));
+            format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signer(signed.as_bytes())))
+        };
+        let accepts = |token: &str, expected: ExpectedToken<'_>| {
+            verify_token(token, keys.as_bytes(), &expected).is_ok()
+        };
+        let right = ExpectedToken { issuer: "i", audience: "a", now_ms: 1999, clock_skew_ms: 0 };
+        let token = sign("EdDSA", &|text| key.sign(text).as_ref().to_vec());
+        assert!(accepts(&token, right));
+        assert!(!accepts(&token, ExpectedToken { issuer: "other", ..right }));
+        assert!(!accepts(&token, ExpectedToken { audience: "other", ..right }));
+        assert!(!accepts(&token, ExpectedToken { now_ms: 2000, ..right }));
+        assert!(!accepts(&sign("EdDSA", &|_| vec![0; 64]), right));
+        assert!(!accepts(&sign("none", &|_| Vec::new()), right));
+        let public = hmac::Key::new(hmac::HMAC_SHA256, key.public_key().as_ref());
+        let token = sign("HS256", &|text| hmac::sign(&public, text).as_ref().to_vec());
+        assert!(!accepts(&token, right));
     }
 
     #[test]

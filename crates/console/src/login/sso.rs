@@ -34,6 +34,8 @@ use ts_rs::TS;
 const DEFAULT_LIFETIME: Duration = Duration::from_secs(60 * 60);
 /// The time that a person has at the provider.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(15 * 60);
+/// A logout waits this long for the provider. Other consoles accept the cookie until the answer deletes it.
+const LOGOUT_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Callers without a login cause these requests to the provider.
 const REQUESTS_AT_ONCE_MAX: usize = 16;
 const CALLBACK_BYTES_MAX: usize = 16 << 10;
@@ -110,8 +112,11 @@ impl SingleSignOn {
             log.audit("log out", SERVICE, "succeeded");
         }
         let Some(ticket) = tickets.first() else { return (cookies, None) };
-        let _place = self.requests.acquire().await;
-        (cookies, self.provider.logout_url(ticket.id_token.as_deref()).await)
+        let url = async {
+            let _place = self.requests.acquire().await;
+            self.provider.logout_url(ticket.id_token.as_deref()).await
+        };
+        (cookies, tokio::time::timeout(LOGOUT_WAIT_MAX, url).await.ok().flatten())
     }
 
     fn tickets(&self, headers: &HeaderMap) -> Vec<Ticket> {
