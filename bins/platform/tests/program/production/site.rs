@@ -50,13 +50,11 @@ impl Site {
         let site = Site(TempDir::new().unwrap());
         site.run(&blocks(1)[0].replace("DNS:", "IP:"));
         let file = blocks(2)[0];
-        assert!(file.lines().count() <= 21);
+        assert!(file.lines().count() <= 20);
         for node in NODES {
             let etc = site.of(node).join("etc");
             fs::create_dir_all(&etc).unwrap();
-            for name in ["ca.pem", "session.key"] {
-                fs::copy(site.0.path().join(name), etc.join(name)).unwrap();
-            }
+            fs::copy(site.0.path().join("ca.pem"), etc.join("ca.pem")).unwrap();
             fs::copy(site.0.path().join(host(node) + ".pem"), etc.join("node.pem")).unwrap();
             let lines: Vec<&str> = file.split_inclusive('\n').collect();
             let own = lines[..3].concat().replace("kafka-1", &format!("kafka-{node}"));
