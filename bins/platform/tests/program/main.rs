@@ -11,6 +11,7 @@ mod demo;
 #[cfg(target_os = "linux")]
 mod memory;
 mod node_file;
+mod oidc;
 mod old_data;
 mod packaging;
 mod production;

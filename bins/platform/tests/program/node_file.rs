@@ -1,5 +1,6 @@
 //! The node's one file: the services inherit its security, and fail alone.
 
+use crate::oidc;
 use crate::support::*;
 use headwater_client::acl::{Acl, Operation, Resource, ResourceType};
 use headwater_client::http::Call;
@@ -223,6 +224,46 @@ async fn services_share_the_nodes_oauth_login() {
         assert_eq!(call(&url, None, "", "").await.0, 401, "{url}");
         assert_eq!(call(&url, None, &bearer, "").await.0, 200, "{url}");
     }
+}
+
+#[test]
+fn with_single_sign_on_the_console_connects_as_the_node_and_applies_each_users_acls() {
+    const NODE: &str = "authorization: Basic bm9kZTpodW50ZXIy\r\n";
+    let folder = TempDir::new().unwrap();
+    write(&folder, "session.key", "0123456789abcdef0123456789abcdef\n");
+    let login = "username=node password=hunter2 user_node=hunter2";
+    let open = format!(
+        "listeners=SASL_PLAINTEXT://127.0.0.1:0
+         sasl.enabled.mechanisms=PLAIN
+         listener.name.sasl_plaintext.plain.sasl.jaas.config={PLAIN} {login};
+         console.session.keys.file=session.key
+         console.public.url=http://localhost
+         console.oidc.issuer.url={}
+         console.oidc.client.id={}",
+        oidc::start(),
+        oidc::CLIENT_ID
+    );
+    let (code, said) = finish(&mut node(&folder, &open, "--check"));
+    assert!(code == 0 && said.contains("no ACLs apply"), "{said}");
+
+    let lines = format!("{open}\n{ACLS}\nsuper.users=User:node;User:oidc:carol");
+    let mut all = Running::start(&mut node(&folder, &lines, "--without connect,sql,rest"));
+    let schema = r#"{"schema": "\"long\""}"#;
+    assert_eq!(ask(&all.registry(), "POST /subjects/salaries-value/versions", NODE, schema).0, 200);
+    let console = all.after("console   listens on  http://");
+    let post = |name: &str, login: &str| ask(&console, &format!("POST /api/{name}"), login, "{}");
+    for login in ["", NODE] {
+        assert_eq!(post("topics.list", login).0, 401);
+    }
+    // The provider's user `node` is not the node.
+    for (name, is_allowed) in [("carol", true), ("node", false)] {
+        let cookie = oidc::log_in(&console, name);
+        assert_eq!(post("acls.list", &cookie).0, if is_allowed { 200 } else { 403 }, "{name}");
+        let (status, list) = post("schemas.list", &cookie);
+        assert_eq!((status, list.contains("salaries-value")), (200, is_allowed), "{name}: {list}");
+    }
+    let (code, said) = all.stop();
+    assert!(code == 0 && !said.contains("hunter2") && !said.contains("no ACLs apply"), "{said}");
 }
 
 #[tokio::test]

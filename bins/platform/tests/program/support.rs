@@ -121,6 +121,12 @@ impl Drop for Running {
 
 /// Sends a request such as `GET /subjects`. `headers` are whole lines. Gives the status and the body.
 pub fn ask(address: &str, request: &str, headers: &str, body: &str) -> (u16, String) {
+    let (head, body) = exchange(address, request, headers, body);
+    (head[9..12].parse().unwrap(), body)
+}
+
+/// The same, but gives the whole head of the answer.
+pub fn exchange(address: &str, request: &str, headers: &str, body: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).unwrap();
     stream.set_read_timeout(Some(PATIENCE)).unwrap();
     let kind = "content-type: application/json";
@@ -133,5 +139,5 @@ pub fn ask(address: &str, request: &str, headers: &str, body: &str) -> (u16, Str
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-    (head[9..12].parse().unwrap(), body.to_owned())
+    (head.to_owned(), body.to_owned())
 }

@@ -50,6 +50,12 @@ impl Properties {
             self.check_login(node, is_open, own.contains_key(LISTENERS))?;
             self.advertise(node);
         }
+        let checks_acls = node.checks_acls && !self.is("authorization.enabled", "false");
+        if self.has_single_sign_on() && self.uses_node() && !checks_acls {
+            let risk = "no ACLs apply, so everybody whom the identity provider admits can read and change \
+                        everything: restrict the client at the provider, or enable ACLs";
+            self.warnings.push(risk.to_owned());
+        }
         if self.names.shares_tls {
             self.separate_tls(&own);
         }
