@@ -114,6 +114,9 @@ fn check_acls(site: &Site) {
         let list = site.expect(200, user, 1, path, body).unwrap();
         assert!(list.contains("shop-orders") && !list.contains("hr-salaries"), "{path}: {list}");
     }
+    // A load balancer would send the same cookie to another node.
+    site.run("sed s/kafka-1.example/kafka-2.example/ cookies-1 > cookies-2");
+    site.expect(200, "", 2, "9021/api/topics.list", "{}").unwrap();
 }
 
 /// The brokers reach their registries with the node's identity, without further settings.

@@ -54,7 +54,9 @@ impl Site {
         for node in NODES {
             let etc = site.of(node).join("etc");
             fs::create_dir_all(&etc).unwrap();
-            fs::copy(site.0.path().join("ca.pem"), etc.join("ca.pem")).unwrap();
+            for name in ["ca.pem", "session.key"] {
+                fs::copy(site.0.path().join(name), etc.join(name)).unwrap();
+            }
             fs::copy(site.0.path().join(host(node) + ".pem"), etc.join("node.pem")).unwrap();
             let lines: Vec<&str> = file.split_inclusive('\n').collect();
             let own = lines[..3].concat().replace("kafka-1", &format!("kafka-{node}"));
