@@ -24,6 +24,9 @@ const ANSWERS_MAX: usize = 100_000;
 /// Questions that wait for the shell. A further one is asked when there is room.
 const QUEUED_MAX: usize = 1_000;
 
+/// The same for one topic, so that a producer of random ids does not hold up the other topics.
+const QUEUED_OF_TOPIC_MAX: usize = 32;
+
 /// The moment at which a request came, as the number of lookups before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Since(u64);
@@ -108,7 +111,7 @@ impl KnownSchemas {
             }
             _ => (Verdict::Open, true),
         };
-        if asks && state.queued.len() < QUEUED_MAX && state.open.insert(question.clone()) {
+        if asks && state.has_room_for(question) && state.open.insert(question.clone()) {
             state.queued.push_back(question.clone());
             out.push(Effect::schedule(Due::SchemaLookups, None));
         }
@@ -159,6 +162,11 @@ impl KnownSchemas {
 }
 
 impl State {
+    fn has_room_for(&self, question: &Question) -> bool {
+        let of_topic = self.queued.iter().filter(|it| it.subjects.topic == question.subjects.topic);
+        self.queued.len() < QUEUED_MAX && of_topic.count() < QUEUED_OF_TOPIC_MAX
+    }
+
     fn forget_oldest(&mut self) {
         let mut ages: Vec<Since> = self.answers.values().map(|answer| answer.began).collect();
         ages.sort_unstable();

@@ -240,6 +240,23 @@ fn payloads_that_look_like_many_ids_cost_few_lookups() {
 }
 
 #[test]
+fn the_producers_of_one_topic_cannot_fill_the_queue_of_lookups() {
+    let mut broker = validating(&[]);
+    let connections: Vec<_> = (0..40).map(|_| broker.connect()).collect();
+    for (id, connection) in (0u64..).zip(&connections) {
+        broker.send_on(*connection, V, &request(&[Some(&(id << 24).to_be_bytes())]));
+    }
+    let queued: Vec<_> = std::iter::from_fn(|| lookup(&broker)).collect();
+    assert_eq!(queued.len(), 32);
+    queued.into_iter().for_each(|lookup| broker.registry_answers(lookup, Some(true)));
+    assert_eq!(answer(&mut broker, |_| Some(true)), 8);
+    for connection in connections {
+        let response = broker.answer_on::<ProduceRequest>(connection, V).expect("an answer");
+        assert_eq!(outcomes(&response)[0].1, ErrorCode::None);
+    }
+}
+
+#[test]
 fn the_setting_applies_at_once_and_needs_a_registry() {
     let mut broker = broker_with_topic(&[]);
     for (value, expected) in [("true", ErrorCode::InvalidConfig), ("false", ErrorCode::None)] {

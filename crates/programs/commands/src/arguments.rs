@@ -73,7 +73,7 @@ pub enum Command {
     /// Run streaming SQL at a prompt, or from a script
     Sql(sql::Sql),
     /// Write records: lines, JSON lines or whole files
-    Produce(produce::Produce),
+    Produce(Box<produce::Produce>),
     /// Read records and print them
     Consume(Box<consume::Consume>),
     /// Measure throughput and latency
