@@ -230,7 +230,7 @@ export type Lag = {
  */
 records: Counted | null,
 /**
- * The number of committed offsets that lie before the start of their log or behind its end.
+ * The number of committed offsets that lie before the start of their log or beyond its end.
  */
 out_of_range: number, };
 
