@@ -6,7 +6,7 @@ use crate::groups::selection::existing;
 use crate::report::noted;
 use crate::{Error, ItemError, Status};
 use headwater_client::AdminClient;
-use headwater_client::core::admin::{DeleteRecords, PartitionKey};
+use headwater_client::core::admin::{ConfigResource, DeleteRecords, DescribeConfigs, PartitionKey};
 use headwater_types::{EndOffset, ErrorCode};
 use serde::Serialize;
 
@@ -48,13 +48,18 @@ pub struct Row {
 /// Looks up where the logs end. Records that arrive later stay.
 ///
 /// # Errors
-/// The topic or a partition does not exist, or a leader does not answer.
+/// The topic or a partition does not exist, the topic is compacted, or a leader does not answer.
 pub async fn plan(admin: &AdminClient, topic: &TopicPartitions) -> Result<Plan, Error> {
     let mut errors = Vec::new();
     let keys = existing(admin, std::slice::from_ref(topic), &mut errors).await;
     let logs = logs(admin, &keys, &mut errors).await;
     if let Some(error) = errors.into_iter().next() {
         return Err(error);
+    }
+    if let Some(key) = logs.keys().next()
+        && is_only_compacted(admin, &key.topic).await
+    {
+        return Err(Error::Compacted(key.topic.clone()));
     }
     let rows = logs.into_iter().filter(|(_, log)| !log.is_empty()).map(|(key, log)| Row {
         topic: key.topic,
@@ -65,6 +70,15 @@ pub async fn plan(admin: &AdminClient, topic: &TopicPartitions) -> Result<Plan, 
         error: None,
     });
     Ok(Plan { report: Report { partitions: rows.collect(), errors: Vec::new() } })
+}
+
+/// A deletion does not need `DESCRIBE_CONFIGS`. If the policy is unknown, the brokers decide at execution.
+async fn is_only_compacted(admin: &AdminClient, topic: &str) -> bool {
+    let resource = (ConfigResource::topic(topic), Some(vec!["cleanup.policy".to_owned()]));
+    let call = DescribeConfigs { resources: [resource].into(), ..Default::default() };
+    let entries = admin.describe_configs(call).await.into_values().flatten().flatten();
+    let mut policies = entries.filter_map(|entry| entry.value);
+    policies.any(|policy| policy.contains("compact") && !policy.contains("delete"))
 }
 
 impl Plan {

@@ -527,6 +527,12 @@ async fn lag_counts_no_markers_and_no_deleted_records() {
         let output = cluster.headwater(&format!("topic delete-records {arguments} --execute"));
         assert_eq!(output.status.code(), Some(1), "{arguments}");
     }
+    cluster.json("topic create latest --config cleanup.policy=compact");
+    let preview = cluster.headwater("topic delete-records latest");
+    assert_eq!(preview.status.code(), Some(1));
+    assert!(String::from_utf8(preview.stderr).unwrap().contains("latest is compacted"));
+    cluster.json("topic create both --config cleanup.policy=compact,delete");
+    assert_eq!(cluster.json("topic delete-records both")["partitions"], json!([]));
     drop(producer);
     cluster.broker.shutdown().await.unwrap();
 }

@@ -73,8 +73,11 @@ test("a compacted topic and the topic of a service keep their records", async ({
   await page.goto(`${demo.url}/topics/empty-compacted/partitions`);
   let dialog = await open(page, "Empty topic");
   await dialog.getByLabel("Type the name").fill("empty-compacted");
-  await submitOf(dialog).click();
   await expect(dialog.getByRole("alert")).toContainText(/is compacted.*cleanup.policy/);
+  await expect(submitOf(dialog)).toBeDisabled();
+  await inspect(page, "topic-empty-compacted");
+  const data = { topic: "empty-compacted", partitions: [] };
+  expect((await page.request.post(`${demo.url}/api/topics.empty`, { data })).status()).toBe(400);
   await awaitFacts(demo, "empty-compacted", (it) => it.offsets.earliest, [0]);
 
   await page.goto(`${demo.url}/topics/_schemas/partitions`);
