@@ -395,7 +395,7 @@ export type RecordFormats = { key: RecordFormat, value: RecordFormat, headers: R
  */
 detects_all?: boolean, };
 
-export type RecordNews = {
+export type RecordNews = { topic_id: string,
 /**
  * The new records, from the newest on.
  */
@@ -409,7 +409,7 @@ skipped: number, tally: RecordTally,
  */
 offline: Array<number>, };
 
-export type RecordPage = { rows: Array<RecordRow>, tally: RecordTally,
+export type RecordPage = { topic_id: string, rows: Array<RecordRow>, tally: RecordTally,
 /**
  * The share of the offsets that was read, from 0 to 1.
  */
@@ -511,6 +511,10 @@ problem: string | null, schema: RecordSchema | null,
 source: RecordFormat | null, };
 
 export type Resend = { topic: string,
+/**
+ * The ID that the topic had when the records were selected.
+ */
+topic_id: string | null,
 /**
  * Partitions and offsets.
  */

@@ -1,7 +1,7 @@
 // Resending selected records. The command line tells what the topics hold.
 import { commandOf, createTopic, expect, inspect, logIn, open, test } from "./fixtures";
 import type { Platform } from "./platform";
-import { fill, post, rowsOf } from "./records";
+import { fill, post, query, read, rowsOf } from "./records";
 
 const BEGAN = Date.now() - 600_000;
 
@@ -86,6 +86,38 @@ test("dead letters return to their topics and partitions, and a second attempt r
     expect(records).toMatchObject([{ partition, key: "k", value: `for ${topic}`, headers: [["own", "kept"]] }]);
     expect(records[0]?.timestamp).toBeGreaterThan(BEGAN);
   }
+});
+
+test("a selection does not move to a new topic of the same name @kafka", async ({ page, demo }) => {
+  await fill(demo, "resend-again", [{ value: "old 0" }, { value: "old 1" }]);
+  await createTopic(demo, "resend-copy", "-p 1");
+  await page.goto(`${demo.url}/topics/resend-again?from=oldest`);
+  await page.getByLabel("Select record 0 of").check();
+  // A page that sees the topic missing drops its selection. A background tab does not see it.
+  await page.route("**/api/topics.describe", (route) => route.abort());
+  await expect(page.getByRole("alert")).toContainText("does not answer");
+  await demo.shell("headwater topic delete resend-again");
+  await expect(() => expect(read(demo, query("resend-again"))).rejects.toThrow("UNKNOWN_TOPIC")).toPass();
+  await fill(demo, "resend-again", [{ value: "new 0" }, { value: "new 1" }]);
+  await page.unroute("**/api/topics.describe");
+  const dialog = page.getByRole("dialog");
+  const resend = async (): Promise<void> => {
+    await open(page, "Resend");
+    await dialog.getByLabel("Send to").selectOption("other");
+    await dialog.getByLabel("Target topic").fill("resend-copy");
+    await dialog.getByRole("button", { name: "Resend" }).click();
+  };
+  await resend();
+  await expect(dialog.getByRole("alert")).toContainText(/deleted and created again\s*Nothing was sent/);
+  await dialog.getByRole("button", { name: "Cancel" }).click();
+
+  await page.getByRole("button", { name: "Search" }).click();
+  await expect(rowsOf(page)).toHaveText([/new 0/, /new 1/]);
+  await expect(page.getByLabel("Select record 0 of")).not.toBeChecked();
+  await page.getByLabel("Select record 1 of").check();
+  await resend();
+  await expect(dialog).toBeHidden();
+  expect(await demo.shell("headwater consume resend-copy -e")).toBe("new 1\n");
 });
 
 test("resending needs READ on the source and WRITE on the target", async ({ page, secured }) => {

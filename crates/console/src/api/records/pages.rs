@@ -35,6 +35,7 @@ const LIVE_STEP_MAX: Duration = Duration::from_secs(2);
 /// The state of a page. Each replaces the one before.
 #[derive(Serialize, TS)]
 pub(super) struct RecordPage {
+    topic_id: String,
     rows: Vec<RecordRow>,
     tally: RecordTally,
     /// The share of the offsets that was read, from 0 to 1.
@@ -50,6 +51,7 @@ pub(super) struct RecordPage {
 /// A step of the live view.
 #[derive(Serialize, TS)]
 pub(super) struct RecordNews {
+    topic_id: String,
     /// The new records, from the newest on.
     rows: Vec<RecordRow>,
     /// The offsets that the step has skipped.
@@ -74,6 +76,7 @@ pub(super) async fn page(session: Arc<Session>, query: RecordQuery) -> Outcome<I
             let has_more = left.iter().any(|(at, range)| !range.is_empty() && !lost.contains(at));
             left.extend(offline.clone());
             RecordPage {
+                topic_id: id.to_string(),
                 rows: pager.rows().cloned().collect(),
                 tally: reader.filter.tally(),
                 share,
@@ -112,7 +115,8 @@ pub(super) async fn live(session: Arc<Session>, query: RecordQuery) -> Outcome<I
             let (mut rows, mut skipped) = (Vec::new(), 0);
             loop {
                 let (tally, offline) = (reader.filter.tally(), reader.offline(&span.offline));
-                out.send(RecordNews { rows, skipped, tally, offline }).await?;
+                let topic_id = id.to_string();
+                out.send(RecordNews { topic_id, rows, skipped, tally, offline }).await?;
                 tokio::time::sleep(LIVE_PAUSE).await;
                 span = query.span(session).await?;
                 require_same(id, span.id)?;

@@ -1,6 +1,6 @@
 //! Copies chosen records to a topic, byte for byte. It reads all of them before it sends the first.
 
-use super::leaders::Leaders;
+use super::leaders::{Leaders, created_again};
 use super::produce::{producer, refusal};
 use super::query::{Ranges, RecordQuery};
 use super::record::Record;
@@ -35,6 +35,8 @@ const ERROR_OMITTED: &str = "__connect.errors.omitted.value.bytes";
 #[derive(Deserialize, TS)]
 pub(super) struct Resend {
     topic: String,
+    /// The ID that the topic had when the records were selected.
+    topic_id: Option<String>,
     /// Partitions and offsets.
     records: Vec<(i32, Long)>,
     is_committed_only: bool,
@@ -125,6 +127,9 @@ pub(super) async fn resend(request: Arc<Request>, input: Resend) -> Outcome<Rese
 async fn read(session: &Session, input: &Resend) -> Outcome<Vec<Outgoing>> {
     let query = RecordQuery::whole(&input.topic, input.is_committed_only);
     let span = query.span(session).await?;
+    if input.topic_id.as_ref().is_some_and(|it| *it != span.id.to_string()) {
+        return Err(created_again().remedy("Nothing was sent. Reload the page, and select again."));
+    }
     let mut left: BTreeSet<_> = input.records.iter().map(|(at, it)| (*at, it.0)).collect();
     let mut scan = Scan::new(session, &query, span.id, Pace::Glance);
     scan.offline.extend(span.offline.keys().filter(|at| left.iter().any(|it| it.0 == **at)));

@@ -7,6 +7,7 @@ import { type Selection, idOf } from "./resend";
 import { Brief } from "./text";
 
 interface Props {
+  topicId: string;
   rows: RecordRow[];
   columns?: string[];
   /** A read-only console has none. */
@@ -14,17 +15,18 @@ interface Props {
   addressOf: (record: string) => string;
 }
 
-export function Rows({ rows, columns = [], selection, addressOf }: Props): JSX.Element {
+export function Rows({ topicId, rows, columns = [], selection, addressOf }: Props): JSX.Element {
   // The link in the row serves the keyboard.
   const open = (event: MouseEvent, row: RecordRow): void => {
     if (!(event.target as Element).closest("a, .record-check") && getSelection()?.isCollapsed !== false) go(addressOf(idOf(row)));
   };
-  const selected = new Set(selection?.records.map(idOf));
+  const current = selection?.records.filter((it) => it.topicId === topicId) ?? [];
+  const selected = new Set(current.map(idOf));
   const check = (label: string, some: RecordRow[]): JSX.Element => {
     const ids = some.map(idOf);
     const set = (is: boolean): void => {
-      const added = is ? some.map(({ partition, offset, origin }) => ({ partition, offset, origin })) : [];
-      selection?.set([...selection.records.filter((it) => !ids.includes(idOf(it))), ...added]);
+      const added = is ? some.map(({ partition, offset, origin }) => ({ topicId, partition, offset, origin })) : [];
+      selection?.set([...current.filter((it) => !ids.includes(idOf(it))), ...added]);
     };
     return <label><input type="checkbox" aria-label={label} checked={ids.every((id) => selected.has(id))} onChange={(event) => set(event.currentTarget.checked)} /></label>;
   };

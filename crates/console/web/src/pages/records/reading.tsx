@@ -98,7 +98,7 @@ export function Paged({ query, addressOf, retry, selection, setColumns, turn }: 
       <Offline topic={query.topic} partitions={offline} />
       {page?.is_held_back && <div class="notice"><span>A <a href={link("transactions")}>transaction</a> is open, and hides the latest records. To see them, clear “Committed records only” under Options.</span></div>}
       {page && <Doubts tally={page.tally} rows={rows} />}
-      {rows.length > 0 && <Rows rows={rows} columns={query.columns} selection={selection} addressOf={addressOf} />}
+      {page && rows.length > 0 && <Rows topicId={page.topic_id} rows={rows} columns={query.columns} selection={selection} addressOf={addressOf} />}
       {rows.length === 0 && phase === "running" && <div class="loading">{query.filter ? "Searching…" : "Loading…"}</div>}
       {rows.length === 0 && phase === "done" && !error && offline.length === 0 && (
         <Empty title={query.cursor ? "No more records" : query.filter ? "No record matches" : "No records"}>
@@ -111,6 +111,7 @@ export function Paged({ query, addressOf, retry, selection, setColumns, turn }: 
 }
 
 interface Seen {
+  topicId: string;
   rows: RecordRow[];
   received: number;
   skipped: number;
@@ -126,7 +127,7 @@ export function Live({ query, addressOf, retry, selection, setColumns }: Props):
     const old = latest.current;
     if (old?.tally.records === news.tally.records && !news.skipped && old.offline.join() === news.offline.join()) return;
     const rows = [...news.rows, ...(old?.rows ?? [])].slice(0, LIVE_ROWS_MAX);
-    setSeen((latest.current = { rows, received: (old?.received ?? 0) + news.rows.length, skipped: (old?.skipped ?? 0) + news.skipped, tally: news.tally, offline: news.offline }));
+    setSeen((latest.current = { topicId: news.topic_id, rows, received: (old?.received ?? 0) + news.rows.length, skipped: (old?.skipped ?? 0) + news.skipped, tally: news.tally, offline: news.offline }));
   });
   const rows = (paused ?? seen)?.rows ?? [];
   const offline = seen?.offline ?? [];
@@ -147,7 +148,7 @@ export function Live({ query, addressOf, retry, selection, setColumns }: Props):
       <Offline topic={query.topic} partitions={offline} />
       {seen && <Doubts tally={seen.tally} rows={rows} />}
       {!seen && !error && <div class="loading" role="status">Loading…</div>}
-      {rows.length > 0 ? <Rows rows={rows} columns={query.columns} selection={selection} addressOf={addressOf} /> : seen && !error && <Empty title="Waiting for new records">They show here as they arrive, the latest first.</Empty>}
+      {seen && rows.length > 0 ? <Rows topicId={seen.topicId} rows={rows} columns={query.columns} selection={selection} addressOf={addressOf} /> : seen && !error && <Empty title="Waiting for new records">They show here as they arrive, the latest first.</Empty>}
     </>
   );
 }

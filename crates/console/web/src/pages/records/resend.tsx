@@ -11,9 +11,10 @@ import { Check, Choice, Field } from "../../ui/fields";
 /** As in the server. */
 const RECORDS_MAX = 500;
 
-export type Selected = Pick<RecordRow, "partition" | "offset" | "origin">;
+/** The topic's ID tells it from a record at the same offset of a recreated topic. */
+export type Selected = Pick<RecordRow, "partition" | "offset" | "origin"> & { topicId: string };
 
-/** It lasts across pages and filters. */
+/** It lasts across pages and filters. All its records have the same topic ID. */
 export interface Selection {
   records: Selected[];
   set: (records: Selected[]) => void;
@@ -53,7 +54,7 @@ function ResendForm({ query, selection: { records, set } }: { query: RecordQuery
     try {
       for (const target of targets) {
         const sent = left.filter((it) => targetOf(it) === target);
-        const input = { topic, target, is_committed_only, is_dead_letter, keeps_partition, keeps_timestamp };
+        const input = { topic, topic_id: records[0]?.topicId ?? null, target, is_committed_only, is_dead_letter, keeps_partition, keeps_timestamp };
         const outcome = await call("records/resend", { ...input, records: sent.map((it) => [it.partition, it.offset]) });
         const unsent = outcome.failed.map(([partition, offset]) => idOf({ partition, offset }));
         left = left.filter((it) => !sent.includes(it) || unsent.includes(idOf(it)));
