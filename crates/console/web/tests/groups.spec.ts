@@ -1,6 +1,5 @@
 // The list of groups, a group's tabs, and each change: with permissions, without, and in a console that is read-only.
 import type { Locator, Page } from "@playwright/test";
-import { link } from "../src/address";
 import { quote } from "../src/format";
 import { commandOf, createTopic, expect, expectDenied, inspect, logIn, open, test } from "./fixtures";
 import type { Platform } from "./platform";
@@ -62,7 +61,7 @@ test.describe(() => {
   test("a reset does what its preview and its command say @kafka", async ({ page, demo }) => {
     const name = "groups 'reset'";
     await prepare(demo, name, "groups-reset");
-    await page.goto(demo.url + link("groups", name));
+    await page.goto(`${demo.url}/groups/${encodeURIComponent(name)}`);
     const cases: [string, Record<string, string>, string[], number[]][] = [
       ["Earliest", {}, ["0", "0"], [0, 0]],
       ["Latest", {}, ["10", "10"], [10, 10]],
