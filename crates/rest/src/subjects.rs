@@ -4,7 +4,9 @@
 //! The proxy caches subjects for all callers, but never a decision.
 
 use crate::caller::Caller;
-use crate::limits::{CACHED_SUBJECT_BYTES_MAX, SCHEMAS_MAX};
+use crate::limits::{
+    CACHED_SUBJECT_BYTES_MAX, ENCODER_AGE_MAX, RENEWAL_PAUSE, RENEWAL_WAIT, SCHEMAS_MAX,
+};
 use crate::refusal::{Outcome, Refusal, code};
 use headwater_http::internal::{AUTHORIZATION_ENABLED, Operation, Resource, topic_of_subject};
 use headwater_registry_client::Deleted;
@@ -13,12 +15,47 @@ use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use tokio::time::{Instant, timeout};
 
-/// The subjects of recent schemas. An entry does not expire, so that reading goes on while the registry is down.
+/// The subjects of recent schemas. The entry of an id is renewed, because a permanent deletion can make the id name
+/// another context's schema. It stays while the registry is down, so that reading goes on.
 ///
 /// The key has the subject of the lookup, because each context has its own ids.
 #[derive(Default)]
-pub(crate) struct SubjectCache(Mutex<BTreeMap<(SchemaId, String), Arc<Subjects>>>);
+pub(crate) struct SubjectCache(Mutex<BTreeMap<Key, Entry>>);
+
+type Key = (SchemaId, String);
+
+struct Entry {
+    subjects: Arc<Subjects>,
+    /// The time of the next renewal.
+    due: Instant,
+}
+
+impl SubjectCache {
+    /// The cached subjects, and whether the caller must renew them.
+    fn get(&self, key: &Key, now: Instant) -> Option<(Arc<Subjects>, bool)> {
+        let mut all = self.0.lock();
+        let entry = all.get_mut(key)?;
+        let is_due = matches!(key.0, SchemaId::Id(_)) && now >= entry.due;
+        if is_due {
+            // Only one request waits for a registry that is down.
+            entry.due = now + RENEWAL_PAUSE;
+        }
+        Some((Arc::clone(&entry.subjects), is_due))
+    }
+
+    fn insert(&self, key: Key, subjects: Subjects, now: Instant) -> Arc<Subjects> {
+        let (subjects, mut all) = (Arc::new(subjects), self.0.lock());
+        if all.len() >= SCHEMAS_MAX {
+            all.clear();
+        }
+        if key.1.len() <= CACHED_SUBJECT_BYTES_MAX {
+            all.insert(key, Entry { subjects: Arc::clone(&subjects), due: now + ENCODER_AGE_MAX });
+        }
+        subjects
+    }
+}
 
 /// The subjects that hold one schema. Soft-deleted versions count, because their records stay readable.
 type Subjects = BTreeSet<String>;
@@ -52,21 +89,28 @@ impl Caller {
             return decision.clone();
         }
         let key = (id, subject.to_owned());
-        let cached = self.shared.subjects.0.lock().get(&key).cloned();
-        let subjects = match cached {
-            Some(cached) if self.has_subject_in(&cached) => cached,
+        let (cache, now) = (&self.shared.subjects, Instant::now());
+        let subjects = match cache.get(&key, now) {
+            Some((cached, false)) if self.has_subject_in(&cached) => cached,
+            Some((cached, true)) if self.has_subject_in(&cached) => {
+                match timeout(RENEWAL_WAIT, Box::pin(self.find_subjects(id, subject, topic))).await
+                {
+                    Ok(Ok(found)) => cache.insert(key, found, now),
+                    Ok(Err(Refusal { error_code: code::REGISTRY, .. })) | Err(_) => cached,
+                    Ok(Err(refusal)) => {
+                        cache.0.lock().remove(&key);
+                        return Err(refusal);
+                    }
+                }
+            }
             // A further subject may hold the schema by now.
             cached => {
                 let mut found = self.find_subjects(id, subject, topic).await?;
-                found.extend(cached.iter().flat_map(|subjects| subjects.iter().cloned()));
-                let (found, mut cache) = (Arc::new(found), self.shared.subjects.0.lock());
-                if cache.len() >= SCHEMAS_MAX {
-                    cache.clear();
+                // The search for a GUID finds only a subject of this caller.
+                if let Some((cached, _)) = cached.filter(|_| !matches!(id, SchemaId::Id(_))) {
+                    found.extend(cached.iter().cloned());
                 }
-                if subject.len() <= CACHED_SUBJECT_BYTES_MAX {
-                    cache.insert(key, Arc::clone(&found));
-                }
-                found
+                cache.insert(key, found, now)
             }
         };
         let decision = self.decide(id, &subjects);
@@ -103,5 +147,21 @@ impl Caller {
         subjects.retain(|subject| self.may_describe_subject(subject));
         subjects.sort_by_key(|subject| topic_of_subject(subject) != topic);
         Ok(registry.subject_with_guid(&id.to_string(), subjects).await?.into_iter().collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_caller_renews_an_old_entry_and_the_others_go_on_with_it() {
+        let (cache, start) = (SubjectCache::default(), Instant::now());
+        let key = (SchemaId::Id(1), "t-value".to_owned());
+        cache.insert(key.clone(), Subjects::new(), start);
+        let old = start + ENCODER_AGE_MAX;
+        let due =
+            [start, old, old, old + RENEWAL_PAUSE].map(|now| cache.get(&key, now).map(|it| it.1));
+        assert_eq!(due, [false, true, false, true].map(Some));
     }
 }
