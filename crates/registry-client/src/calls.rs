@@ -128,6 +128,18 @@ impl RegistryClient {
         self.get(&id_path(subject, id)).await
     }
 
+    /// The highest id that the context of `version` has given out, if the registry tells it.
+    pub(crate) async fn highest_id(&self, version: &Registered) -> Outcome<Option<i32>> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "camelCase")]
+        struct Answer {
+            max_id: Option<i32>,
+        }
+        let Registered { id, subject, .. } = version;
+        let path = format!("/schemas/ids/{id}?fetchMaxId=true&subject={}", encoded(subject));
+        Ok(understood(self.get::<Answer>(&path).await)?.and_then(|it| it.max_id))
+    }
+
     /// The schema with this GUID.
     pub async fn by_guid(&self, guid: &str) -> Outcome<Definition> {
         self.get(&format!("/schemas/guids/{}", encoded(guid))).await
@@ -308,7 +320,7 @@ impl RegistryClient {
         self.call(method, path, body).await.map(|IgnoredAny| ())
     }
 
-    fn unexpected(&self, error: &serde_json::Error) -> RegistryError {
+    pub(crate) fn unexpected(&self, error: &serde_json::Error) -> RegistryError {
         RegistryError::Answer { url: self.urls().join(","), reason: error.to_string() }
     }
 

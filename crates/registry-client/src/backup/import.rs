@@ -4,10 +4,11 @@
 //! a repeated import knows which subjects an interrupted one has left unfinished. The same holds after a
 //! refusal, so the user can correct the file and repeat the import.
 
+use super::highest_ids::PLACEHOLDER;
 use super::{Backup, GLOBAL, Progress, Saved, owner};
 use crate::client::RegistryClient;
 use crate::error::{RegistryError, found, understood};
-use crate::model::{Config, Definition, Deleted, Deletion, Mode, Registered, context_of};
+use crate::model::{Config, Definition, Deleted, Deletion, Mode, Registered, context_of, name_of};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -48,6 +49,8 @@ impl RegistryClient {
     /// subject's config that exists. The config and mode of the whole registry are restored only if the registry has no
     /// other subjects. After an interruption the same call finishes the work.
     ///
+    /// New schemas then get ids above the highest one of the exported registry, even if that schema was deleted.
+    ///
     /// # Errors
     /// [`RegistryError::Conflicts`] if an id or a version has another schema. The registry is unchanged then.
     /// [`RegistryError::Schema`] names each version, config or mode that the registry rejects, and the fix.
@@ -63,7 +66,7 @@ impl RegistryClient {
         progress: Progress<'_>,
     ) -> Result<Imported, RegistryError> {
         let ordered = in_order(backup)?;
-        let (_, existing) = self.contexts_and_subjects().await?;
+        let (_, mut existing) = self.contexts_and_subjects().await?;
         let survey = self.survey(backup, &existing).await?;
         if !survey.conflicts.is_empty() {
             return Err(RegistryError::Conflicts(survey.conflicts));
@@ -73,6 +76,13 @@ impl RegistryClient {
             self.change_mode(Some(subject), Mode::Import).await?;
         }
         self.add_versions(&ordered, &survey, &mut outcome, progress).await?;
+        for (context, id) in &backup.highest_ids {
+            let reserved = self.reserve_id(backup, &existing, context, *id).await;
+            let what = format!("the highest id {id} of the context '{context}'");
+            let fix = "Remove it from \"highest_ids\" in the file, and make sure that new schemas get higher ids";
+            fail_on(rejection(reserved, &what, fix)?.err())?;
+        }
+        existing.retain(|subject| name_of(subject) != PLACEHOLDER);
         let Survey { present, unfinished, .. } = survey;
         // A registry refuses to delete a version while another one refers to it.
         for saved in ordered.iter().rev() {

@@ -1,5 +1,6 @@
 //! All that a registry holds, as one JSON document. This file exports it, and `import` restores it.
 
+mod highest_ids;
 mod import;
 
 pub use import::Imported;
@@ -17,6 +18,11 @@ const FORMAT: u32 = 1;
 /// The config and the mode of this context hold for all others. A registry does not list it.
 const GLOBAL: &str = ":.__GLOBAL:";
 
+const UNLISTED_SETTINGS: &str = "a registry cannot list the configs and modes of subjects without versions, so an \
+    export lacks them. If you have any, set them again after the import";
+const UNLISTED_ALIASES: &str = "the registry lists no aliases. Headwater 0.1.1 and older Confluent registries cannot \
+    list them, and an export then lacks them. If you have any, set them again after the import";
+
 /// Gets the count of finished steps, and the count of all.
 type Progress<'a> = &'a mut (dyn FnMut(usize, usize) + Send);
 
@@ -30,6 +36,9 @@ pub struct Backup {
     /// By subject, or by `:.NAME:` for a context.
     rules: BTreeMap<String, Rules>,
     versions: Vec<Saved>,
+    /// By the name of the context, such as `.` or `.eu`. Older files lack it, and older programs ignore it.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    highest_ids: BTreeMap<String, i32>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -86,18 +95,21 @@ impl RegistryClient {
     /// Reads all that the registry holds. Changes during the export may be missing from it.
     ///
     /// The API cannot list a subject that has a config and no version, unless it is an alias. The export lacks those.
+    /// It also lacks the aliases of an older registry, which cannot list them.
     pub async fn export(&self) -> Result<Backup, RegistryError> {
-        self.export_with(&mut |_, _| {}).await
+        self.export_with(&mut |_, _| {}).await.map(|(backup, _)| backup)
     }
 
-    /// As [`export`](Self::export). `progress` counts subjects.
+    /// As [`export`](Self::export). `progress` counts subjects. Each note names something that the export may lack.
     #[doc(hidden)]
-    pub async fn export_with(&self, progress: Progress<'_>) -> Result<Backup, RegistryError> {
-        let (others, subjects) = self.scopes().await?;
+    pub async fn export_with(
+        &self,
+        progress: Progress<'_>,
+    ) -> Result<(Backup, Vec<String>), RegistryError> {
+        let (others, subjects, mut notes) = self.scopes().await?;
         let (mut rules, mut versions) = (BTreeMap::new(), Vec::new());
-        for name in others {
-            let own = self.rules(Some(&name)).await?;
-            rules.insert(name, own);
+        for name in &others {
+            rules.insert(name.clone(), self.rules(Some(name)).await?);
         }
         for (done, subject) in subjects.iter().enumerate() {
             rules.insert(subject.clone(), self.rules(Some(subject)).await?);
@@ -111,19 +123,29 @@ impl RegistryClient {
             hidden.for_each(|(_, rules)| rules.mode = None);
         }
         rules.retain(|_, rules| *rules != Rules::default());
-        Ok(Backup { headwater_schema_export: FORMAT, registry, rules, versions })
+        let highest_ids = self.highest_ids(&others, &versions, &mut notes).await?;
+        Ok((
+            Backup { headwater_schema_export: FORMAT, registry, rules, versions, highest_ids },
+            notes,
+        ))
     }
 
     /// All that may have a config or a mode: first the contexts and the aliases, and then the subjects with versions.
+    /// The third list has notes on the scopes that may be missing.
     #[doc(hidden)]
-    pub async fn scopes(&self) -> Result<(Vec<String>, BTreeSet<String>), RegistryError> {
+    pub async fn scopes(
+        &self,
+    ) -> Result<(Vec<String>, BTreeSet<String>, Vec<String>), RegistryError> {
         let (mut others, subjects) = self.contexts_and_subjects().await?;
         if understood(self.rules(Some(GLOBAL)).await)?.is_some() {
             others.push(GLOBAL.to_owned());
         }
         let aliases = self.aliases().await?;
+        let mut notes = vec![UNLISTED_SETTINGS.to_owned()];
+        // An older registry ignores the parameter, so its answer is that of a registry without aliases.
+        notes.extend(aliases.is_empty().then(|| UNLISTED_ALIASES.to_owned()));
         others.extend(aliases.into_iter().filter(|alias| !subjects.contains(alias)));
-        Ok((others, subjects))
+        Ok((others, subjects, notes))
     }
 
     /// The prefixes of all contexts but the default one, and the subjects of all contexts.

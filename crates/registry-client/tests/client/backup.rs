@@ -22,6 +22,9 @@ async fn filled(client: &RegistryClient) -> Backup {
     client.delete_version("a", 1, Deletion::Soft).await.unwrap();
     client.delete_subject("z", Deletion::Soft).await.unwrap();
     client.register(":.eu:a", &record("Eu", "")).await.unwrap();
+    client.register(":.eu:top", &record("Top", "")).await.unwrap();
+    client.delete_subject(":.eu:top", Deletion::Soft).await.unwrap();
+    client.delete_subject(":.eu:top", Deletion::Permanent).await.unwrap();
     client.set_config(Some("a"), &Compatibility::Full.into()).await.unwrap();
     client.set_config(Some(":.eu:"), &Compatibility::Forward.into()).await.unwrap();
     client.set_config(None, &Compatibility::None.into()).await.unwrap();
@@ -81,6 +84,34 @@ async fn an_import_overwrites_nothing() {
     assert_eq!(imported.kept, ["the config of the registry", "the mode of the registry"]);
     assert_eq!(client.versions("a", Deleted::Hidden).await.unwrap(), [2]);
     assert!(client.register("new", &record("New", "")).await.unwrap() > 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_id_of_a_permanently_deleted_schema_is_not_reused() {
+    let (source, target) = (start().await.unwrap(), start().await.unwrap());
+    let (old, new) = (impatient(&source.url()), impatient(&target.url()));
+    for subject in ["a", "top", ":.eu:a", ":.eu:b", ":.eu:top", ":.empty:top"] {
+        old.register(subject, &record(subject.rsplit(':').next().unwrap(), "")).await.unwrap();
+        if subject.ends_with("top") {
+            old.delete_subject(subject, Deletion::Soft).await.unwrap();
+            old.delete_subject(subject, Deletion::Permanent).await.unwrap();
+        }
+    }
+    let (backup, notes) = old.export_with(&mut |_, _| {}).await.unwrap();
+    for part in ["without versions", "no aliases", "context '.empty'"] {
+        assert!(notes.iter().any(|note| note.contains(part)), "{part}: {notes:?}");
+    }
+    let mut file = json!(backup);
+    let highest_ids = file.as_object_mut().unwrap().remove("highest_ids");
+    assert_eq!(highest_ids, Some(json!({ ".": 2, ".eu": 3 })));
+    // A file of an older release lacks that member.
+    assert_eq!(new.import(&file.to_string().parse().unwrap()).await.unwrap().added, 3);
+    new.import(&backup).await.unwrap();
+    assert_eq!(new.export().await.unwrap(), backup);
+    assert!(new.by_id(2).await.unwrap_err().is_not_found());
+    for (subject, id) in [("next", 3), (":.eu:next", 4)] {
+        assert_eq!(new.register(subject, &record("Next", "")).await.unwrap(), id);
+    }
 }
 
 fn config(members: Value) -> Config {

@@ -2,6 +2,7 @@
 
 use crate::exit::{Failure, Failures};
 use crate::options::Format;
+use crate::outages::tell;
 use crate::output::{counted, print, printable};
 use crate::progress::Progress;
 use crate::schema_file::read_text;
@@ -36,12 +37,15 @@ struct Exported {
 impl Export {
     pub async fn run(self, registry: &RegistryClient, format: Format) -> Result<(), Failures> {
         let exported = registry.export_with(&mut Progress::subjects("exporting")).await;
-        let backup = exported.map_err(|error| match &error {
+        let (backup, notes) = exported.map_err(|error| match &error {
             // The reason begins with the version that the answer was about.
             RegistryError::Answer { reason, .. } if reason.starts_with("version ") => Failure::failed(error)
                 .with_remedy("`headwater schema check-migration` lists all such versions; delete them permanently"),
             _ => Failure::from(error),
         })?;
+        for note in &notes {
+            tell(&format!("note: {}", printable(note)));
+        }
         if self.file == Path::new("-") {
             return print(Format::Json, &backup, |_, _| Ok(()));
         }

@@ -37,6 +37,8 @@ struct Report {
     subjects: usize,
     versions: usize,
     findings: Vec<Finding>,
+    /// The things that the check cannot see.
+    notes: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -107,7 +109,8 @@ pub async fn check(registry: &RegistryClient, format: Format) -> Result<(), Fail
             let version = version.map(|it| format!(", version {it}")).unwrap_or_default();
             writeln!(out, "{}\n  fix: {fix}", printable(&format!("{owner}{version}: {reason}")))?;
         }
-        let verdict = if report.findings.is_empty() { "; all of it carries over" } else { "" };
+        report.notes.iter().try_for_each(|note| writeln!(out, "note: {note}"))?;
+        let verdict = if report.findings.is_empty() { "; all of them carry over" } else { "" };
         let (versions, subjects) =
             (counted(report.versions, "version"), counted(report.subjects, "subject"));
         writeln!(out, "checked {versions} of {subjects}{verdict}")
@@ -116,8 +119,8 @@ pub async fn check(registry: &RegistryClient, format: Format) -> Result<(), Fail
 
 impl Report {
     async fn of(registry: &RegistryClient) -> Outcome<Self> {
-        let (others, subjects) = registry.scopes().await?;
-        let mut report = Self { subjects: subjects.len(), ..Self::default() };
+        let (others, subjects, notes) = registry.scopes().await?;
+        let mut report = Self { subjects: subjects.len(), notes, ..Self::default() };
         report.check_list(registry, Kind::Exporters, None, &["exporters"], "exporter").await?;
         let keys = ["dek-registry", "v1", "keks"];
         report
