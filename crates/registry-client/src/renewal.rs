@@ -31,6 +31,8 @@ impl RegistryClient {
                 _ => LastAnswer { failed_at: Some(Instant::now()), ..last },
             },
         };
-        self.0.answers.keep(path, (), answer).outcome
+        let text = answer.outcome.as_ref().ok().and_then(|it| it.get("schema")?.as_str());
+        let weight = text.map_or(0, str::len);
+        self.0.answers.keep_weighing(path, (), answer, weight).outcome
     }
 }

@@ -1,12 +1,13 @@
 //! The rules of Confluent's data contracts. The client runs none of them.
 //!
 //! It must never write plain text where a rule requires encryption, so each writer gets its schema from this module.
+//! The subject's latest version counts too, because a copy of its schema without the tags would bypass its rules.
 //! Other rules for writes cause a warning, because most records pass them unchanged.
 
-use crate::calls::scoped;
+use crate::calls::{encoded, scoped};
 use crate::client::RegistryClient;
 use crate::error::{RegistryError, offered};
-use crate::model::{Definition, Deleted, Registered, Version};
+use crate::model::{Definition, Deleted, Registered, Version, name_of};
 use headwater_formats::framing::SchemaId;
 use headwater_schemas::ParsedSchema;
 use serde::Deserialize;
@@ -53,6 +54,7 @@ impl RegistryClient {
             metadata: Option<Value>,
             rule_set: Option<Value>,
         }
+        self.check_registrable(subject, schema).await?;
         let Answer { id, metadata, rule_set } = self.post_version(subject, schema).await?;
         let mut stored = schema.clone();
         stored.metadata = metadata.or(stored.metadata);
@@ -67,10 +69,44 @@ impl RegistryClient {
         self.check_writable(&found.subject, &found.definition).await.map(|()| found.id)
     }
 
-    /// Fails if a rule of the schema, or of the subject's config, requires encryption.
+    /// Fails if a rule of the schema, of the subject's latest version or of its config requires encryption.
     #[doc(hidden)]
     pub async fn check_writable(&self, subject: &str, schema: &Definition) -> Outcome<()> {
-        let config = self.config_for_writer(subject).await?;
+        let (config, _) = self.checked_subject(subject).await?;
+        self.check_rules(subject, schema, &config).await
+    }
+
+    /// As [`check_writable`](Self::check_writable), for a schema that a writer is about to register.
+    #[doc(hidden)]
+    pub async fn check_registrable(&self, subject: &str, schema: &Definition) -> Outcome<()> {
+        let (config, latest) = self.checked_subject(subject).await?;
+        let mut next = schema.clone();
+        if let Some(latest) = latest {
+            next.metadata = next.metadata.or(latest.metadata);
+            next.rule_set = next.rule_set.or(latest.rule_set);
+        }
+        self.check_rules(subject, &next, &config).await
+    }
+
+    /// Fails if the subject's latest version requires encryption. A subject without versions passes.
+    #[doc(hidden)]
+    pub async fn check_latest(&self, subject: &str) -> Outcome<()> {
+        self.checked_subject(subject).await.map(drop)
+    }
+
+    /// The subject's config and its latest schema, unless that requires encryption.
+    async fn checked_subject(&self, subject: &str) -> Outcome<(Arc<Value>, Option<Definition>)> {
+        // A registry that is down then delays the writer only once.
+        let (config, latest) =
+            tokio::join!(self.config_for_writer(subject), self.latest_for_writer(subject));
+        let (config, latest) = (config?, latest?);
+        if let Some(latest) = &latest {
+            self.check_rules(&latest.subject, &latest.definition, &config).await?;
+        }
+        Ok((config, latest.map(|it| it.definition)))
+    }
+
+    async fn check_rules(&self, subject: &str, schema: &Definition, config: &Value) -> Outcome<()> {
         let sets =
             [config.get("defaultRuleSet"), schema.rule_set.as_ref(), config.get("overrideRuleSet")];
         // An override changes only new versions, so it cannot disable a rule that this schema has.
@@ -89,7 +125,7 @@ impl RegistryClient {
                     );
                 }
             } else if rule.list == ENCODING
-                || self.has_field_for(rule, subject, schema, &config).await?
+                || self.has_field_for(rule, subject, schema, config).await?
             {
                 let owner = if subject.is_empty() { "the schema" } else { subject };
                 return Err(RegistryError::Rule(format!(
@@ -136,6 +172,16 @@ impl RegistryClient {
         let path = scoped("config", Some(subject).filter(|it| !it.is_empty()));
         let config = self.get_or_last(&format!("{path}?defaultToGlobal=true")).await;
         offered(config).map(Option::unwrap_or_default)
+    }
+
+    /// The latest version, if the caller may read it. While the registry is down, its last answer counts.
+    async fn latest_for_writer(&self, subject: &str) -> Outcome<Option<Registered>> {
+        if name_of(subject).is_empty() {
+            return Ok(None);
+        }
+        let path = format!("/subjects/{}/versions/latest", encoded(subject));
+        let Some(answer) = offered(self.get_or_last(&path).await)? else { return Ok(None) };
+        Registered::deserialize(&*answer).map(Some).map_err(|error| self.unexpected(&error))
     }
 }
 

@@ -264,6 +264,7 @@ impl Lookup<'_> {
         let subject = self.subject(name).ok_or_else(nameless)?;
         let (id, holder, version) = if caller.shared.config.registers_schemas {
             caller.need_to_register(&subject).await?;
+            registry.check_registrable(&subject, &definition).await?;
             let id = registry.register(&subject, &definition).await?;
             caller.audit("register a schema", &format!("subject {subject}"), "succeeded");
             // The version only informs the caller.

@@ -96,12 +96,17 @@ impl Registry for Remote {
 
     fn register(&self, subject: &str, schema: &ParsedSchema) -> Result<i32, Error> {
         let (subject, schema) = (subject.to_owned(), definition(schema));
-        self.call(|client| async move { client.register(&subject, &schema).await })
+        self.call(|client| async move {
+            // A stream that only reads also registers, if its subject has no version. No rule forbids that.
+            client.check_latest(&subject).await?;
+            client.register(&subject, &schema).await
+        })
     }
 
     fn conflicts(&self, subject: &str, schema: &ParsedSchema) -> Result<Vec<String>, Error> {
         let (subject, schema) = (subject.to_owned(), definition(schema));
         self.call(|client| async move {
+            client.check_registrable(&subject, &schema).await?;
             match client.check(&subject, &schema, None).await {
                 Err(error) if error.is_not_found() => Ok(Vec::new()),
                 Err(error) => Err(error),

@@ -286,6 +286,13 @@ impl<T> SchemaCodec<T> {
                 .filter_map(|name| Some(Reference::new(name, name, *versions.get(name.as_str())?)));
             Definition::new(self.own.schema.schema_type(), text).with_references(references)
         };
+        if registers && !self.own.imports.is_empty() {
+            // A rule must stop the writer before it registers an import.
+            self.registry.check_latest(subject).await?;
+            for (import, _) in &self.own.imports {
+                self.registry.check_latest(import.name()).await?;
+            }
+        }
         for (import, uses) in &self.own.imports {
             let definition = define(import.text(), uses, &versions);
             if registers {

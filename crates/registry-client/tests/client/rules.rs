@@ -3,7 +3,7 @@
 use crate::{impatient, record};
 use headwater_registry::testing::start;
 use headwater_registry_client::{
-    Avro, Config, Definition, Part, RecordReader, RecordWriter, Reference, RegistryError,
+    Avro, Config, Definition, Deleted, Part, RecordReader, RecordWriter, Reference, RegistryError,
     SchemaType, WriterSchema,
 };
 use serde_json::{Value, json};
@@ -113,4 +113,33 @@ async fn a_rule_of_the_config_also_counts_for_an_older_schema() {
     {
         assert!(is_rejected(write(choice).await, "t-value"), "{choice:?}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_writer_drops_the_tags_of_the_latest_version() {
+    let registry = start().await.unwrap();
+    let client = impatient(&registry.url());
+    let (plain, mut tagged) = (record("User", PLAIN), record("User", TAGGED));
+    tagged.rule_set = Some(rules("domainRules", &json!({})));
+    let old = client.register("t-value", &plain).await.unwrap();
+    for subject in ["t-value", "u-value"] {
+        client.register(subject, &tagged).await.unwrap();
+    }
+    let write = async |topic: &str, choice| {
+        let codec = Avro::<User>::codec_with_schema(&client, &plain.schema).unwrap();
+        codec.writer_schema(choice).encode(topic, &User { ssn: "1".into() }).await
+    };
+    for choice in [WriterSchema::Id(old), WriterSchema::Lookup, WriterSchema::Register] {
+        assert!(is_rejected(write("t", choice).await, "t-value"), "{choice:?}");
+    }
+    assert!(is_rejected(write("u", WriterSchema::Register).await, "u-value"));
+    assert_eq!(client.versions("u-value", Deleted::Included).await.unwrap(), [1]);
+
+    // An operator may remove the tag. A writer that brings it back would inherit the rule.
+    client.register("u-value", &plain).await.unwrap();
+    write("u", WriterSchema::Register).await.unwrap();
+    let again = record("User", &format!(r#"{TAGGED},{{"name":"n","type":"int","default":0}}"#));
+    let writer = RecordWriter::with_schema(&client, "u", Part::Value, &again, None).await;
+    assert!(is_rejected(writer, "u-value"));
+    assert_eq!(client.versions("u-value", Deleted::Included).await.unwrap(), [1, 2]);
 }

@@ -96,6 +96,12 @@ async fn a_field_that_must_be_encrypted_is_not_written() {
         let report = produce(&site, value).await;
         assert!(report["message"].as_str().unwrap().contains("requires encryption"), "{report}");
     }
+    let untagged = text.replace("confluent:tags", "other");
+    let body = json!({"value_schema": untagged, "records": [{"value": data}]});
+    assert_eq!(code(site.produce("/topics/t", "avro", body).await), 422);
+    let versions =
+        client(&site).versions("t-value", headwater_registry_client::Deleted::Included).await;
+    assert_eq!(versions.unwrap(), [1]);
     assert!(site.lines("GET", "~/topics/t/records", "").await.is_empty());
 }
 

@@ -58,7 +58,7 @@ pub trait Registry: Send + Sync {
     ///
     /// # Errors
     ///
-    /// The registry gave no answer.
+    /// The registry gave no answer, or a rule requires encryption ([`Error::Statement`]).
     fn conflicts(&self, subject: &str, schema: &ParsedSchema) -> Result<Vec<String>, Error>;
 }
 

@@ -2,7 +2,7 @@
 
 use crate::support::*;
 use headwater_producer::Record;
-use headwater_registry_client::{Config, Definition, RegistryClient, SchemaType};
+use headwater_registry_client::{Config, Definition, Deleted, RegistryClient, SchemaType};
 use serde_json::json;
 
 #[tokio::test]
@@ -44,4 +44,23 @@ async fn an_id_counts_in_the_context_of_the_topic_and_no_row_bypasses_encryption
     let copy =
         format!("CREATE STREAM copies WITH ({with}, value_schema_id=1) AS SELECT * FROM others;");
     client.refused("/ksql", &copy, 400, "the rule hide").await;
+
+    // The schema of the columns has no tags, and must not become the next version.
+    let field = json!({"name": "credit", "type": ["null", "int"], "default": null, "confluent:tags": ["PII"]});
+    let text = json!({"type": "record", "name": "Card", "fields": [field]}).to_string();
+    let (mut tagged, mut rule) = (Definition::new(SchemaType::Avro, text), rule);
+    rule.as_object_mut().unwrap().insert("tags".into(), json!(["PII"]));
+    tagged.rule_set = Some(json!({"domainRules": [rule]}));
+    schemas.register("cards-value", &tagged).await.unwrap();
+    let with = "kafka_topic='cards', value_format='avro', partitions=1";
+    client.run(&format!("CREATE STREAM cards (`credit` INT, `debit` INT) WITH ({with});")).await;
+    let copy = format!("CREATE STREAM copies WITH ({with}) AS SELECT * FROM others;");
+    for write in [
+        copy.as_str(),
+        "INSERT INTO cards SELECT * FROM others;",
+        "INSERT INTO cards VALUES (1, 2);",
+    ] {
+        client.refused("/ksql", write, 400, "the rule hide").await;
+    }
+    assert_eq!(schemas.versions("cards-value", Deleted::Included).await.unwrap(), [1]);
 }
