@@ -116,7 +116,7 @@ test("a console with a login of its own that cannot read the ACLs denies, and na
   const { bootstrap, user } = await (await request.post(`${secured.url}/api/about`, { data: {} })).json();
   expect(user).toBe("admin");
   const settings = login.map((it) => `client.${it}`);
-  for (const [more, status, text] of [[[], 503, "authorization.enabled=false"], [["authorization.enabled=false"], 403, "DESCRIBE on the cluster"]] as const) {
+  for (const [more, status, text] of [[[], 503, "authorization.enabled=false"], [["authorization.enabled=false"], 403, "the DESCRIBE permission on the cluster"]] as const) {
     const own = await startConsole({ ...secured.parts, broker: bootstrap }, ...[...settings, ...more].flatMap((it) => ["--set", it]));
     const answer = await request.post(`${own.url}/api/connectors.list`, { data: {} });
     const got = [answer.status(), await answer.text()];

@@ -61,7 +61,7 @@ test("uploaded files decode Protobuf, and a broken one affects only itself @kafk
   await expect(page.getByText("Upload a .proto file under Options")).toBeVisible();
   const upload = page.getByLabel("Upload .proto files");
   await upload.setInputFiles(file("large.proto", " ".repeat(600_000)));
-  await expect(page.getByText("512 KiB in all")).toBeVisible();
+  await expect(page.getByText("512 KiB in total")).toBeVisible();
   await upload.setInputFiles([
     // With the comment the query is too long for a URL.
     file("order.proto", `import "common/money.proto"; message Order { int64 id = 1; Money total = 2; } // ${"x".repeat(100_000)}`),
@@ -123,7 +123,11 @@ test("fields become columns, and filters are saved for their topic @kafka", asyn
   await search(page, "Text to find", "Oslo");
   const save = await open(page, "Save filter");
   await expect(save.getByRole("button", { name: "Save" })).toBeDisabled();
+  await save.getByLabel("Name").fill("x".repeat(81));
+  await expect(save.getByText("Use at most 80 characters.")).toBeVisible();
+  await expect(save.getByRole("button", { name: "Save" })).toBeDisabled();
   await save.getByLabel("Name").fill("In <Oslo>");
+  await inspect(page, "records-save-filter");
   await page.keyboard.press("Enter");
   await inspect(page, "records-columns");
   const saved = page.getByRole("button", { name: "In <Oslo>" });

@@ -70,11 +70,15 @@ test("dead letters return to their topics and partitions, and a second attempt r
   await createTopic(demo, "resend-a", "-p 3");
   await page.goto(`${demo.url}/topics/resend-dlq?from=oldest`);
   await page.getByLabel("Select all on this page").check();
+  await page.getByRole("button", { name: "Clear selection" }).click();
+  await expect(page.getByRole("checkbox", { checked: true })).toHaveCount(0);
+  await page.getByLabel("Select all on this page").check();
   for (const offset of [2, 3]) await page.getByLabel(`Select record ${offset} of`).uncheck();
   const dialog = await open(page, "Resend");
   await expect(dialog).toContainText("Sends to resend-a, resend-b");
   await dialog.getByRole("button", { name: "Resend" }).click();
   await expect(dialog.getByRole("alert")).toContainText("Resent 1 record before this error");
+  await inspect(page, "records-dead-letters");
   await createTopic(demo, "resend-b", "-p 1");
   await dialog.getByRole("button", { name: "Resend" }).click();
   await expect(dialog).toBeHidden();

@@ -292,10 +292,10 @@ test("a record of 10 MB is cut on the page, and whole in a download @kafka", asy
   await page.goto(`${demo.url}/topics/rec-large`);
   await rowsOf(page).getByText("[0,1,2,").click();
   const part = page.getByRole("region", { name: "Value" });
-  await expect(part).toContainText("This is only the beginning");
+  await expect(part).toContainText("This value is truncated");
   expect(await page.evaluate(() => document.body.textContent.length)).toBeLessThan(500_000);
   await expect(page.getByRole("button", { name: "Produce again" })).toHaveCount(0);
-  expect((await downloaded(page, part.getByRole("link", { name: "Download the bytes" }))) === value).toBe(true);
+  expect((await downloaded(page, part.getByRole("link", { name: "Download raw bytes" }))) === value).toBe(true);
   expect((await downloaded(page, page.getByRole("link", { name: "Download as JSON" }))).includes(value)).toBe(true);
 });
 

@@ -40,7 +40,7 @@ async function logIn(user: string, password: string): Promise<void> {
   await call("about", {}).catch((error) => {
     if (failed(error).status !== 401) return;
     const remedy = "Allow cookies. Consoles behind a load balancer need the same `session.keys`.";
-    throw new Failed("The password is right, but the next request reached a console that does not know the login.", remedy);
+    throw new Failed("The password is correct, but the console did not recognize your session.", remedy);
   });
 }
 

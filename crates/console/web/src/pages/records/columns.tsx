@@ -55,6 +55,7 @@ function Chooser({ query, record, set, close }: Props & { close: () => void }): 
   const offered = [...new Set([...(query.columns ?? []), ...(sample.data ? fieldsOf(sample.data) : [])])];
   return (
     <form class="stack" onSubmit={apply}>
+      <p class="muted">Choose fields to show as columns. The suggestions come from one record on this page.</p>
       <div class="record-columns mono">
         {offered.map((name) => <Check key={name} label={name} value={chosen.includes(name)} set={(is) => setChosen(is ? [...chosen, name] : chosen.filter((it) => it !== name))} />)}
       </div>

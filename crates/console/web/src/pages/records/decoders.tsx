@@ -37,7 +37,7 @@ export function ProtoFiles({ topic, view, change }: Props & { topic: string }): 
   if (!usesProtobuf(view)) return null;
   const upload = async (input: HTMLInputElement): Promise<void> => {
     const chosen = [...(input.files ?? [])];
-    const tooLarge = `A topic can have at most ${FILES_MAX} files, with ${FILES_BYTES_MAX >> 10} KiB in all.`;
+    const tooLarge = `Upload at most ${FILES_MAX} files per topic, and ${FILES_BYTES_MAX >> 10} KiB in total.`;
     try {
       if (new Blob(chosen).size > FILES_BYTES_MAX) throw new Error(tooLarge);
       const all = { ...files, ...Object.fromEntries(await Promise.all(chosen.map(async (it) => [it.name, await it.text()] as const))) };

@@ -49,7 +49,7 @@ export function Detail({ query, record, partitions, address, closed }: Props): J
               <div class="row">
                 {draft && <Action label="Produce again" needs={onTopic("WRITE", query.topic)}><ProduceForm topic={query.topic} partitions={partitions} draft={draft} /></Action>}
                 <Download query={query} kind="jsonl" label="Download as JSON" />
-                <Copy label="Copy address" text={address} />
+                <Copy label="Copy link" text={address} />
               </div>
             </>
           )}
@@ -73,10 +73,10 @@ function Part({ title, of, none, whole }: { title: string; of: RecordText | null
         {!hasText && <Brief of={of} none={none} />}
         {hasText && <Badge>{of.source ? DECODERS[of.source] : KINDS[of.schema?.kind ?? of.format]}</Badge>}
         {hasText && <span class="muted">{bytes(of.bytes)}{of.schema?.id != null && ` · schema ${of.schema.id}`}</span>}
-        {hasText && <a download href={whole}>Download the bytes</a>}
+        {hasText && <a download href={whole}>Download raw bytes</a>}
       </div>
       {of?.problem && <div class="notice warn">{of.problem}</div>}
-      {of?.is_cut && <div class="notice">This is only the beginning. A download has the whole {title.toLowerCase()}.</div>}
+      {of?.is_cut && <div class="notice">This {title.toLowerCase()} is truncated. Download it to see all of it.</div>}
       {hasText && <div class="code"><Whole of={of} />{!of.is_cut && <Copy label="Copy" text={of.text} />}</div>}
     </section>
   );
@@ -91,7 +91,7 @@ function Headers({ row }: { row: RecordRow }): JSX.Element {
           {row.headers.map(([name, value], index) => <div key={index}><dt>{name}</dt><dd><Brief of={value} /></dd></div>)}
         </dl>
       )}
-      {row.lacks_headers && <div class="notice">These are only some of the headers. The JSON download has all.</div>}
+      {row.lacks_headers && <div class="notice">The headers are truncated. The JSON download has all of them.</div>}
     </section>
   );
 }

@@ -87,13 +87,13 @@ function usePart(topic: string, title: "Key" | "Value", first: Payload | undefin
   const unchosen: [string, string] = ["", part.shown ? `Schema ${part.shown.id}` : "Choose a subject"];
   const isNull = part.format === "null";
   const type = (text: string): void => setPart({ ...chosen, text, isTyped: true, format: isNull ? "text" : part.format });
-  const hint = isNull && title === "Value" ? "A tombstone deletes its key from a compacted topic." : sampleProblem || (fault(part) ?? (isSample && isSchema && "A sample for the schema."));
+  const hint = isNull && title === "Value" ? "A tombstone deletes its key from a compacted topic." : sampleProblem || (fault(part) ?? (isSample && isSchema && "This sample was generated from the schema."));
   const fields = (
     <div class="record-part">
       <Field label={title} lines={title === "Value" ? 7 : isSchema ? 3 : 1} value={isNull ? "" : part.text} set={type} placeholder={isNull ? "null" : ""} error={part.text ? fault(part) : null} hint={hint} />
       <div class="stack">
         <Choice label={`${title} format`} value={part.format} set={(format) => setPart({ ...chosen, format })} options={formats} />
-        {isSchema && <Choice label={`${title} subject`} value={subject} set={(subject) => setPart({ ...chosen, subject })} options={[unchosen, ...(subjects.data ?? [])]} error={(subjects.error ?? latest.error)?.message} hint={subject && "Its latest version encodes the JSON."} />}
+        {isSchema && <Choice label={`${title} subject`} value={subject} set={(subject) => setPart({ ...chosen, subject })} options={[unchosen, ...(subjects.data ?? [])]} error={(subjects.error ?? latest.error)?.message} hint={subject && "The JSON is serialized with its latest version."} />}
         {sample.data && !isSample && <button type="button" aria-label={`Use a sample ${title.toLowerCase()}`} onClick={() => setPart({ ...chosen, text: "", isTyped: false })}>Use a sample</button>}
       </div>
     </div>
@@ -113,7 +113,7 @@ export function ProduceForm({ topic, partitions, draft }: { topic: string; parti
   const words = [...(partition ? ["--partition", partition] : []), ...flags(key.payload, "--key-schema-id", "--key-message"), ...flags(value.payload, "--value-schema-id", "--message")];
   const run = async (): Promise<string> => {
     const place = await call("records/produce", { topic, partition: partition ? Number(partition) : null, key: key.payload, value: value.payload, headers: sent });
-    return `The record is in partition ${place.partition}${place.offset === null ? "" : ` at offset ${place.offset}`}.`;
+    return `Produced a record to partition ${place.partition}${place.offset === null ? "" : ` at offset ${place.offset}`}.`;
   };
   const isReady = key.isReady && value.isReady && !headers.some(([, value]) => fault(value));
   return (
@@ -131,10 +131,8 @@ export function ProduceForm({ topic, partitions, draft }: { topic: string; parti
           </div>
         );
       })}
-      <div class="record-controls">
-        <Choice label="Partition" value={partition} set={setPartition} options={partitionOptions(partitions, "By key")} />
-        <button type="button" onClick={() => setHeaders([...headers, ["", { format: "text", text: "" }]])}>Add a header</button>
-      </div>
+      <div><button type="button" onClick={() => setHeaders([...headers, ["", { format: "text", text: "" }]])}>Add a header</button></div>
+      <div class="row"><Choice label="Partition" value={partition} set={setPartition} options={partitionOptions(partitions, "By key")} /></div>
     </Form>
   );
 }

@@ -49,11 +49,11 @@ function Bar({ query, offline, rows, setColumns, children }: Pick<Props, "query"
       <div class="row">
         {sample && <Columns query={query} record={idOf(sample)} set={setColumns} />}
         {offline.length === 0 && (
-          <>
-            <span class="muted">Download all{query.filter && " matches"}</span>
+          <div class="row">
+            <span class="muted">Download all{query.filter && " matches"} as</span>
             <Download query={all} kind="jsonl" label="JSON lines" />
             <Download query={all} kind="csv" label="CSV" />
-          </>
+          </div>
         )}
       </div>
     </div>
@@ -78,7 +78,7 @@ export function Paged({ query, addressOf, retry, selection, setColumns, turn }: 
   const offline = page?.offline ?? [];
   const found = query.filter ? `${count(rows.length)} ${rows.length === 1 ? "match" : "matches"}` : counted(rows.length, "record");
   const order = query.start === "newest" ? "latest first" : "earliest first";
-  const read = page && query.filter ? ` · ${readText(page.tally)} · ${Math.floor(page.share * 100)}% of the offsets` : "";
+  const read = page && query.filter ? ` · ${readText(page.tally)} · ${Math.floor(page.share * 100)}% searched` : "";
   const isPlain = !query.filter && !query.cursor && typeof query.start === "string";
   const turns = phase !== "running" && (page?.next || query.cursor) && (
     <>
@@ -90,7 +90,7 @@ export function Paged({ query, addressOf, retry, selection, setColumns, turn }: 
     <>
       {error ? <Problem error={error} retry={retry} /> : (
         <Bar query={query} offline={offline} rows={rows} setColumns={setColumns}>
-          {phase === "running" && query.filter && <><button type="button" onClick={cancel}>Cancel</button><progress aria-label="Share read" value={page?.share ?? 0} /></>}
+          {phase === "running" && query.filter && <><button type="button" onClick={cancel}>Cancel</button><progress aria-label="Search progress" value={page?.share ?? 0} /></>}
           {phase === "cancelled" && <Badge tone="warn">Cancelled</Badge>}
           <span class="muted" role="status" aria-busy={phase === "running"}>{page && (query.filter || rows.length > 0) && `${found}, ${order}${read}`}</span>
         </Bar>
@@ -148,7 +148,7 @@ export function Live({ query, addressOf, retry, selection, setColumns }: Props):
       <Offline topic={query.topic} partitions={offline} />
       {seen && <Doubts tally={seen.tally} rows={rows} />}
       {!seen && !error && <div class="loading" role="status">Loading…</div>}
-      {seen && rows.length > 0 ? <Rows topicId={seen.topicId} rows={rows} columns={query.columns} selection={selection} addressOf={addressOf} /> : seen && !error && <Empty title="Waiting for new records">They show here as they arrive, the latest first.</Empty>}
+      {seen && rows.length > 0 ? <Rows topicId={seen.topicId} rows={rows} columns={query.columns} selection={selection} addressOf={addressOf} /> : seen && !error && <Empty title="Waiting for new records">They appear here as they arrive, latest first.</Empty>}
     </>
   );
 }
