@@ -61,7 +61,7 @@ test("the person's ACLs decide on each console, and a logout also ends the provi
   await begin(page);
   await allow(page, "carol");
   await expect(page).toHaveURL(`${sso.proxy.url}/topics?a=b`);
-  await expect(page.getByText("oidc:carol")).toBeVisible();
+  await expect(page.getByText("oidc:carol", { exact: true })).toBeVisible();
   await expect(page.getByRole("link", { name: "sso-allowed" })).toBeVisible();
   await expect(page.getByRole("link", { name: "sso-hidden" })).toHaveCount(0);
 
@@ -116,7 +116,7 @@ test("a verified email address can name the person, also after the provider rota
   await expect(page.getByRole("alert")).toContainText("not verified");
   sso.provider.rotate();
   await signOn(page, sso.proxy.url, "erin");
-  await expect(page.getByText("oidc:erin@example.test")).toBeVisible();
+  await expect(page.getByText("oidc:erin@example.test", { exact: true })).toBeVisible();
 });
 
 test("denied consent and a wrong state give no login, and the next attempt works", async ({ page, sso }) => {
