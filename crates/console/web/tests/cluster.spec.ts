@@ -184,7 +184,7 @@ test("troubles appear with their fixes: a hanging transaction, a dead node, a de
   await nodes.killNode(3);
   await page.goto(nodes.url);
   await expect(health(page)).toContainText("The cluster is not healthy.");
-  const finding = health(page).getByRole("listitem").filter({ hasText: "brokers that are down: 3" });
+  const finding = health(page).getByRole("listitem").filter({ hasText: "brokers that are down: broker 3" });
   await expect(async () => {
     const { findings } = JSON.parse(await nodes.shell("headwater cluster health --output json || true")) as { findings: { kind: string; remedy: string }[] };
     const remedy = findings.find((it) => it.kind === "broker_down")?.remedy ?? "";

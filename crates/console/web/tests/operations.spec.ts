@@ -48,6 +48,7 @@ test("a partition and then the whole topic are emptied, and its group is out of 
   }
   await dialog.getByLabel("Partitions").fill("1");
   await expect(rows(dialog, "deletions")).toHaveCount(1);
+  await expect(dialog).toContainText(`not been read yet by the consumer group ${name}.`);
   await inspect(page, "topic-empty");
   const line = await submit(dialog);
   await awaitFacts(demo, name, (it) => it.offsets.earliest, [0, 10]);
@@ -143,7 +144,7 @@ test("partitions are reassigned, and get their preferred and then an unclean lea
     expect(await nodes.shell(line)).toContain("No partition moves.");
 
     dialog = await open(page, "Elect leaders");
-    await expect(rows(dialog, "elections")).toHaveText([/moved-0\s*1\s*2/]);
+    await expect(rows(dialog, "elections")).toHaveText([/moved-0\s*Broker 1\s*Broker 2/]);
     const preferred = await submit(dialog);
     await awaitFacts(nodes, "moved", (it) => it.leader, [2, 1]);
     await expect.poll(() => nodes.shell(preferred)).toContain("No partition needs an election.");
@@ -161,7 +162,7 @@ test("partitions are reassigned, and get their preferred and then an unclean lea
     dialog = await open(page, "Elect leaders");
     await dialog.getByLabel("Election type").selectOption("unclean");
     await expect(dialog).toContainText("can permanently lose acknowledged records");
-    await expect(rows(dialog, "elections")).toHaveText([/lost-0\s*none\s*1/]);
+    await expect(rows(dialog, "elections")).toHaveText([/lost-0\s*none\s*Broker 1/]);
     await expect(submitOf(dialog)).toBeDisabled();
     await inspect(page, "elect-unclean");
     expect(await submit(dialog, "lost")).toBe("headwater partition elect --partition 0 --unclean --execute lost");

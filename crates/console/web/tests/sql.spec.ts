@@ -19,7 +19,7 @@ INSERT INTO digits VALUES (9007199254740993, 1234567890123456789012.50, '<img sr
 SELECT * FROM digits;`;
   await page.goto(`${demo.url}/sql?text=${encodeURIComponent(script)}`);
   await expect(editor(page)).toContainText("9007199254740993");
-  await expect(page.getByRole("region", { name: "Catalogue" })).toContainText("ORDERS");
+  await expect(page.getByRole("region", { name: "Catalog" })).toContainText("ORDERS");
   await expect(page.getByText("No results yet")).toBeVisible();
   expect(await sql(demo, "SHOW STREAMS;")).not.toContain("DIGITS");
   await page.getByRole("button", { name: "Run", exact: true }).click();
@@ -49,7 +49,7 @@ SELECT * FROM digits;`;
 test("the editor completes, and a live table updates by key until it is stopped or left", async ({ page, demo }) => {
   const pushes = async (): Promise<number> => (await sql(demo, "SHOW QUERIES;")).match(/PUSH/g)?.length ?? 0;
   await page.goto(`${demo.url}/sql`);
-  const catalogue = page.getByRole("region", { name: "Catalogue" });
+  const catalogue = page.getByRole("region", { name: "Catalog" });
   await catalogue.locator("summary", { hasText: /^REVENUE_BY_PRODUCT/ }).click();
   await editor(page).pressSequentially("select quanti");
   // The list of functions may come late, and that closes the completions.

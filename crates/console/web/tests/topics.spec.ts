@@ -61,6 +61,7 @@ test("the list and the tabs show a topic's numbers @kafka", async ({ page, demo 
   await row(page, "retention.ms").locator("summary").click();
   await expect(row(page, "retention.ms").locator("details p")).toBeVisible();
   await expect(row(page, "max.message.bytes")).toContainText(/2000000.*topic.*1048588/);
+  await expect(row(page, "retention.ms").getByRole("button", { name: "Reset" })).toBeInViewport({ ratio: 1 });
   await inspect(page, "topic-settings");
 
   await page.getByRole("link", { name: "Partitions" }).click();

@@ -78,9 +78,11 @@ export function Code({ text }: { text: string }): JSX.Element {
   const copy = (): void => void navigator.clipboard.writeText(text).then(() => setCopied(text));
   // A terminal may obey a pasted control character, whatever quotes stand around it.
   const shown = text.replace(/(?![\n\t]|\r\n)\p{Cc}/gu, "\ufffd");
+  // A line must not break between the hyphens of an option.
+  const parts = shown.split(/(?<= )(--[a-z][a-z-]{0,23})/).map((part, at) => (at % 2 ? <span key={at} class="option">{part}</span> : part));
   return (
     <div class="code">
-      <pre tabIndex={0}>{shown}</pre>
+      <pre tabIndex={0}>{parts}</pre>
       {isSecureContext && shown === text && <button type="button" onClick={copy}>{copied === text ? "Copied" : "Copy"}</button>}
     </div>
   );

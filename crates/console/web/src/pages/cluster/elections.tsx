@@ -17,8 +17,8 @@ const TYPES = [["preferred", "Preferred"], ["unclean", "Unclean (can lose data)"
 
 const COLUMNS: Column<Election>[] = [
   { title: "Partition", value: (it) => `${it.topic}-${it.partition}`, cell: (it) => partitionLink(`${it.topic}-${it.partition}`) },
-  { title: "Leader", value: (it) => it.leader ?? "none" },
-  { title: "Candidates", value: (it) => it.candidates.join(", ") || "none available" },
+  { title: "Leader", value: (it) => (it.leader === null ? "none" : `Broker ${it.leader}`) },
+  { title: "Candidates", value: (it) => it.candidates.map((id) => `Broker ${id}`).join(", ") || "none available" },
 ];
 
 /** Without a topic it elects the preferred leaders of all topics. */

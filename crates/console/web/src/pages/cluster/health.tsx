@@ -9,7 +9,7 @@ import { Badge } from "../../ui/layout";
 import { Words } from "../../ui/states";
 import { ElectAction } from "./elections";
 import { UnthrottleAction } from "./moves";
-import { brokerLink, commas, partitionLink } from "./parts";
+import { commas, partitionLink } from "./parts";
 
 const SUBJECTS_SHOWN = 8;
 const TONES = { critical: "bad", warning: "warn", advice: "plain" } as const;
@@ -50,7 +50,9 @@ export function Health(): JSX.Element {
 function subject({ message }: Finding, name: string): ComponentChildren {
   if (message.startsWith("partitions") && /^\S+-\d+$/.test(name)) return partitionLink(name);
   if (message.startsWith("topics") && /^\S+$/.test(name)) return <a href={link("topics", name)}>{name}</a>;
-  return message.startsWith("brokers") && /^\d+$/.test(name) ? brokerLink(name) : name;
+  if (!/^\d+$/.test(name)) return name;
+  // A bare id would read as a count.
+  return message.startsWith("brokers") ? <a href={link("brokers", name)}>broker {name}</a> : /^(voters|nodes|controllers)/.test(message) ? `node ${name}` : name;
 }
 
 function Trouble({ of }: { of: Finding }): JSX.Element {

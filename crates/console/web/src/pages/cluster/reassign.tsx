@@ -28,7 +28,7 @@ function Reassign({ topic }: { topic?: TopicRow }): JSX.Element {
   const [way, setWay] = useState<(typeof WAYS)[number][0]>("balance");
   const [factor, setFactor] = useState(String(topic?.replicas ?? ""));
   const [partitions, partitionField] = usePartitions(topic?.partitions);
-  const [brokers, brokerField] = useNumbers("Brokers", { hint: "Their ids, with the preferred leader first, such as 2,3" });
+  const [brokers, brokerField] = useNumbers("Brokers", { hint: "For example 2,3, with the preferred leader first" });
   const throttle = useThrottle();
   const isFactor = /^\d+$/.test(factor) && +factor >= 1 && +factor <= FACTOR_MAX;
   const targets: Record<typeof way, [ReassignmentTarget | null, ...string[]]> = {
@@ -61,7 +61,7 @@ function Reassign({ topic }: { topic?: TopicRow }): JSX.Element {
           {(moves) => (
             <>
               {moves.rows.some((it) => it.to.length < it.from.length) && (
-                <div class="notice warn">Some partitions lose replicas. With fewer than <code>min.insync.replicas</code>, producers with <code>acks=all</code> may fail.</div>
+                <div class="notice warn"><p>Some partitions lose replicas. With fewer than <code>min.insync.replicas</code>, producers with <code>acks=all</code> may fail.</p></div>
               )}
               {moves.count ? <div class="plan stack"><MoveTable name="planned reassignments" moves={moves} /></div> : <div class="notice">No partition needs to move.</div>}
             </>

@@ -42,7 +42,7 @@ export function Transactions(): JSX.Element {
 
 function Open({ rows }: { rows: OpenTransaction[] }): JSX.Element {
   const partitions = ({ partitions: all }: OpenTransaction): JSX.Element => (
-    <>{commas(all.slice(0, PARTITIONS_SHOWN).map(partitionLink))}{all.length > PARTITIONS_SHOWN && ` and ${count(all.length - PARTITIONS_SHOWN)} more`}</>
+    <span class="long-name">{commas(all.slice(0, PARTITIONS_SHOWN).map(partitionLink))}{all.length > PARTITIONS_SHOWN && ` and ${count(all.length - PARTITIONS_SHOWN)} more`}</span>
   );
   return (
     <>
@@ -52,7 +52,7 @@ function Open({ rows }: { rows: OpenTransaction[] }): JSX.Element {
         search={rows.length > 0}
         empty="A transaction appears here from its first record to its end, if you may describe its transactional id."
         columns={[
-          { title: "Transactional id", value: (it) => it.id },
+          { title: "Transactional id", value: (it) => it.id, cell: (it) => <span class="long-name">{it.id ?? "–"}</span> },
           { title: "State", value: (it) => it.state, cell: (it) => <Badge>{it.state}</Badge> },
           { title: "Age", numeric: true, value: (it) => it.age_ms, cell: (it) => <span class={(it.age_ms ?? 0) > it.timeout_ms / 2 ? "warn" : ""}>{duration(it.age_ms)}</span> },
           { title: "Timeout", numeric: true, value: (it) => it.timeout_ms, cell: (it) => duration(it.timeout_ms) },
@@ -80,7 +80,7 @@ function Hanging({ rows }: { rows: HangingTransaction[] }): JSX.Element {
         empty=""
         columns={[
           { title: "Partition", value: (it) => `${it.topic}-${it.partition}`, cell: (it) => partitionLink(`${it.topic}-${it.partition}`) },
-          { title: "Transactional id", value: (it) => it.id },
+          { title: "Transactional id", value: (it) => it.id, cell: (it) => <span class="long-name">{it.id ?? "–"}</span> },
           { title: "Producer id", numeric: true, value: (it) => it.producer },
           { title: "Start offset", numeric: true, cell: (it) => count(it.start_offset) },
           { title: "Since last write", numeric: true, value: (it) => it.silent_ms, cell: (it) => duration(it.silent_ms) },

@@ -4,7 +4,6 @@ import { link } from "../../address";
 import { count } from "../../format";
 import { Badge } from "../../ui/layout";
 import type { Column } from "../../ui/table";
-import "./cells.css";
 
 /** A column of 64-bit numbers. */
 export const long = <T,>(title: string, of: (row: T) => string | null): Column<T> => ({

@@ -14,9 +14,11 @@ import { Group } from "./group";
 /** A row names so many of its topics. */
 const TOPICS_SHOWN = 2;
 
+const internalLast = (a: string, b: string): number => +a.startsWith("_") - +b.startsWith("_");
+
 const topics = ({ topics }: GroupRow): JSX.Element => (
   <>
-    {topics.slice(0, TOPICS_SHOWN).map((name) => <div key={name}>{named("topics", name)}</div>)}
+    {topics.toSorted(internalLast).slice(0, TOPICS_SHOWN).map((name) => <div key={name}>{named("topics", name)}</div>)}
     {topics.length > TOPICS_SHOWN && <div class="muted">and {count(topics.length - TOPICS_SHOWN)} more</div>}
   </>
 );

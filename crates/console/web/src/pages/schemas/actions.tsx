@@ -54,7 +54,7 @@ export function Register({ base }: { base?: SchemaVersion }): JSX.Element {
       throw outcome && "messages" in outcome && outcome.messages.length ? new Failed("The registry rejected the schema.") : error;
     });
     go(link("schemas", subject));
-    return `${subject} has the schema with id ${id}.`;
+    return `Registered the schema with id ${id} under ${subject}.`;
   };
   const options = ["--type", kind.toLowerCase(), ...lines.map((line) => `--reference=${line}`)];
   // A line of the schema must not end the shell's here-document.

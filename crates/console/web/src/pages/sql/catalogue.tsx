@@ -48,7 +48,7 @@ export function Catalogue({ sources, queries, insert }: SqlCatalogue & { insert:
   };
   const found = sources.filter((it) => matches(it.name));
   return (
-    <section class="card catalogue" aria-label="Catalogue">
+    <section class="card catalogue" aria-label="Catalog">
       <input type="search" aria-label="Search the catalogue" placeholder="Search" value={search} onInput={(event) => setSearch(event.currentTarget.value)} />
       <List title="Streams" of={found.filter((it) => !it.is_table)} entry={source} />
       <List title="Tables" of={found.filter((it) => it.is_table)} entry={source} />

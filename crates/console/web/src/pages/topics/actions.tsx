@@ -5,7 +5,7 @@ import { go, link } from "../../address";
 import { call, useRead } from "../../api";
 import { command, counted } from "../../format";
 import { onTopic } from "../../permissions";
-import type { EmptyRow, TopicRow } from "../../types";
+import type { EmptyRow, TopicReader, TopicRow } from "../../types";
 import { Form } from "../../ui/action";
 import { Count } from "../../ui/counts";
 import { Choice, Field } from "../../ui/fields";
@@ -84,6 +84,10 @@ export function Grow({ topic: { name, partitions } }: { topic: TopicRow }): JSX.
   );
 }
 
+const groupsOf = ([first, ...others]: TopicReader[]): JSX.Element => (
+  <>the consumer group <code>{first?.group}</code>{others.length > 0 && ` and ${counted(others.length, "other")}`}</>
+);
+
 const EMPTIED: Column<EmptyRow>[] = [
   { title: "Partition", value: (it) => it.partition },
   long("Start offset", (it) => it.start),
@@ -98,8 +102,8 @@ export function EmptyTopic({ topic: { name, partitions: all } }: { topic: TopicR
   const run = async (): Promise<string> => `Emptied ${counted(input ? (await call("topics.empty", input)).length : 0, "partition")} of ${name}.`;
   return (
     <Form submit="Empty" command={about("delete-records", name, ...partitionOption(partitions), "--execute")} confirm={name} disabled={!preview.data?.length} run={run}>
-      <p>This permanently deletes all records. The topic and its settings stay, and new records continue at the next offset.</p>
-      {behind.length > 0 && <div class="notice warn">The topic has unread records for {counted(behind.length, "consumer group")}, such as {behind[0]?.group}.</div>}
+      <p>This permanently deletes all records of {partitions?.length ? "the chosen partitions" : "the topic"}. The topic and its settings stay, and new records continue at the next offset.</p>
+      {behind.length > 0 && <div class="notice warn"><p>Some records have not been read yet by {groupsOf(behind)}.</p></div>}
       {partitionField}
       {input && (
         <Loaded of={preview}>
@@ -120,7 +124,7 @@ export function Delete({ topic: { name, records } }: { topic: TopicRow }): JSX.E
   return (
     <Form submit="Delete" command={about("delete", name)} confirm={name} run={run}>
       <p>This permanently deletes the topic and all its records{records && <> (<Count of={records} />)</>}.</p>
-      {active.length > 0 && <div class="notice warn">The topic has consumers in {counted(active.length, "active group")}, such as {active[0]?.group}.</div>}
+      {active.length > 0 && <div class="notice warn"><p>The topic has active consumers in {groupsOf(active)}.</p></div>}
     </Form>
   );
 }
