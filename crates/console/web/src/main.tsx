@@ -92,8 +92,10 @@ function Content({ name, path }: { name: string; path: string[] }): JSX.Element 
   );
 }
 
+const storedTheme = (): string => localStorage.getItem("theme") ?? "light dark";
+
 function Theme(): JSX.Element {
-  const [theme, setTheme] = useState(localStorage.getItem("theme") ?? "light dark");
+  const [theme, setTheme] = useState(storedTheme);
   useEffect(() => {
     document.documentElement.style.colorScheme = theme;
     localStorage.setItem("theme", theme);
@@ -123,6 +125,8 @@ function Announcements(): JSX.Element {
   return <div class="announcement" role="status">{text}</div>;
 }
 
+// The login page has no switch for the theme.
+document.documentElement.style.colorScheme = storedTheme();
 completeAddress();
 addEventListener("click", followLink);
 render(<App />, document.getElementById("app") ?? document.body);

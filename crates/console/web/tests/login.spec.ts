@@ -25,16 +25,21 @@ test("a wrong password is refused, and a login keeps the address", async ({ page
   expect(await page.evaluate(() => document.cookie)).toBe("");
 });
 
-test("a logout ends the login in the server", async ({ page, secured, request }) => {
+test("a logout ends the login in the server, and keeps the theme", async ({ page, secured, request }) => {
   await logIn(page, secured, "admin");
   const [cookie] = await page.context().cookies();
   expect(cookie).toMatchObject({ httpOnly: true, sameSite: "Strict" });
   const headers = { cookie: `${cookie?.name}=${cookie?.value}` };
   const status = async () => (await request.post(`${secured.url}/api/about`, { data: {}, headers })).status();
   expect(await status()).toBe(200);
+  await page.getByLabel("Theme").selectOption("dark");
+  await expect(page.locator("body")).toHaveCSS("background-color", "rgb(14, 20, 26)");
   await page.getByRole("button", { name: "Log out" }).click();
   await expect(page.getByLabel("Password")).toBeVisible();
   expect(await status()).toBe(401);
+  await page.reload();
+  await expect(page.getByLabel("Password")).toBeVisible();
+  await expect(page.locator("body")).toHaveCSS("background-color", "rgb(14, 20, 26)");
 });
 
 test("an ended login brings the login form, however late its answer comes", async ({ page, secured }) => {

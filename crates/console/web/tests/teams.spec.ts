@@ -39,7 +39,7 @@ test("a cluster that is down, misconfigured or unknown affects only its own page
     ...named("down", [`bootstrap.servers=127.0.0.1:${await firstFreePort(1)}`]),
     ...named("up", [`bootstrap.servers=${demo.parts.broker}`]),
   ]);
-  for (const [name, text] of [["broken", "are invalid"], ["down", /./], ["unknown", "no cluster with that name"]] as const) {
+  for (const [name, text] of [["broken", "are invalid"], ["down", "cannot connect"], ["unknown", "no cluster with that name"]] as const) {
     await page.goto(`${own.url}/clusters/${name}/topics`);
     await expect(page.getByRole("alert").first()).toContainText(text);
     await inspect(page, `cluster-${name}`);
