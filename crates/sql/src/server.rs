@@ -59,8 +59,13 @@ impl SqlServer {
         let catalogue = catalogue.map_err(|error| StartError::new(&error, !error.is_timeout()))?;
         queries.sweep(&catalogue.now());
         let client = config.cluster.client();
-        let producer = ProducerConfig { linger: Duration::ZERO, ..ProducerConfig::new("") };
-        let producer = Producer::on(client.with_own_connections(), producer);
+        let new_producer = || {
+            let settings = ProducerConfig { linger: Duration::ZERO, ..ProducerConfig::new("") };
+            Producer::on(client.with_own_connections(), settings).map_err(StartError::permanent)
+        };
+        let (producer, log_producer) = (new_producer()?, new_producer()?);
+        // A refresh of its metadata would recreate a topic that `DROP ... DELETE TOPIC` has deleted.
+        producer.disable_topic_creation();
         let admin = AdminClient::on(client);
         let cluster = admin.describe_cluster(DescribeCluster::default()).await;
         let cluster = cluster.map_err(|error| StartError::new(error, false))?;
@@ -70,7 +75,8 @@ impl SqlServer {
             authorizer: Authorizer::new(access::SERVICE, admin.clone(), &config.http),
             config,
             admin,
-            producer: producer.map_err(StartError::permanent)?,
+            producer,
+            log_producer,
             cluster_id: cluster.cluster_id.unwrap_or_default(),
             catalogue,
             queries,
@@ -131,6 +137,7 @@ impl SqlServer {
             self.shared.queries.close().await;
             self.chores.shutdown().await;
             self.shared.producer.flush().await;
+            self.shared.log_producer.flush().await;
         };
         if timeout(STOP_TIME_MAX, ended).await.is_err() {
             tracing::warn!("the SQL server stops before its last commit has ended");
@@ -160,7 +167,7 @@ async fn write_log(
         sleep(backoff.next_pause()).await;
         prepared = prepare_log(&shared).await;
     };
-    log::write(lines, topic.map(|topic| (shared.producer.clone(), topic))).await;
+    log::write(lines, topic.map(|topic| (shared.log_producer.clone(), topic))).await;
 }
 
 /// Creates the topic and the stream of the processing log. Gives the topic, if it exists.

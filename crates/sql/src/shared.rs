@@ -22,7 +22,10 @@ use tokio::sync::{Semaphore, watch};
 pub(crate) struct Shared {
     pub config: SqlConfig,
     pub admin: AdminClient,
+    /// Writes inserted rows, and creates no topic.
     pub producer: Producer,
+    /// Writes the processing log, whose topic the brokers may create again after a deletion.
+    pub log_producer: Producer,
     pub cluster_id: String,
     pub catalogue: Catalogue,
     pub queries: Queries,

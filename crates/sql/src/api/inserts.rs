@@ -108,7 +108,7 @@ pub(super) async fn handle(
     response.await
 }
 
-/// The producer would create a missing topic. A long request asks again from time to time.
+/// The producer would wait for a missing topic. A long request asks again from time to time.
 async fn check_topic(shared: &Shared, topic: &str) -> Outcome {
     let found = topics::find(&shared.admin, vec![topic.to_owned()]).await?;
     topics::existing(&found, topic).map(drop)

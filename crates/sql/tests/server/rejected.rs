@@ -46,3 +46,20 @@ async fn an_insert_finds_its_partition_after_another_server_has_recreated_the_to
         other.run("DROP STREAM visits DELETE TOPIC;").await;
     }
 }
+
+#[tokio::test]
+async fn a_dropped_topic_stays_deleted_after_an_insert() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    let fill = |name: &str| {
+        format!(
+            "CREATE STREAM {name} (v INT) WITH (kafka_topic='{name}', value_format='json', partitions=2); \
+             INSERT INTO {name} VALUES (1);"
+        )
+    };
+    client.run(&fill("dropped")).await;
+    client.run("DROP STREAM dropped DELETE TOPIC;").await;
+    // A new topic makes the producer refresh the metadata of all its topics.
+    client.run(&fill("later")).await;
+    until(0, async || cluster.topics("dropped").await.len()).await;
+}
