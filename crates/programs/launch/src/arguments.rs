@@ -32,7 +32,7 @@ pub struct BrokerArguments {
     pub default: Vec<String>,
 
     /// Read settings from another program's environment variables, too
-    #[arg(long, value_name = "WHOSE")]
+    #[arg(long, value_name = "PROGRAM")]
     pub(crate) env: Option<ForeignEnvironment>,
 
     /// A user that a new cluster begins with: 'SCRAM-SHA-256=[name=NAME,password=PASSWORD]'. Give all controllers the same

@@ -177,7 +177,7 @@ fn summarize(warnings: &[Warning]) -> Vec<String> {
         lines.push(format!("without effect in Headwater: {}", no_effect.join(", ")));
     }
     if !not_yet.is_empty() {
-        lines.push(format!("without effect so far: {}", not_yet.join(", ")));
+        lines.push(format!("not implemented yet, so ignored: {}", not_yet.join(", ")));
     }
     lines
 }
@@ -195,7 +195,7 @@ mod tests {
             [
                 "f:4: unknown configuration key log.dris; did you mean log.dirs?",
                 "without effect in Headwater: num.io.threads, num.network.threads",
-                "without effect so far: share.coordinator.append.linger.ms",
+                "not implemented yet, so ignored: share.coordinator.append.linger.ms",
             ]
         );
         assert!(summarize(&[]).is_empty());

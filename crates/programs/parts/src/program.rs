@@ -79,11 +79,11 @@ pub fn main() -> ExitCode {
 fn command() -> Command {
     let without = Arg::new("without")
         .long("without")
-        .value_name("PART")
+        .value_name("SERVICE")
         .value_parser(PossibleValuesParser::new(KINDS.iter().map(|kind| kind.name)))
         .value_delimiter(',')
         .action(ArgAction::Append)
-        .help("Leave a part out; may be repeated");
+        .help("Leave out a service or the broker; may be repeated");
     let check = Arg::new("check")
         .long("check")
         .action(ArgAction::SetTrue)

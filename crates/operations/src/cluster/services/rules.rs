@@ -63,7 +63,7 @@ impl Services {
                 kind: "services_unchecked",
                 message: "the services were not fully checked",
                 subjects: self.unchecked(),
-                remedy: "the check needs READ on these topics, and they must be small: see docs/operating/monitoring.md"
+                remedy: "after a timeout, run the check again. It needs READ on these topics, and they must be small: see docs/operating/monitoring.md"
                     .into(),
             },
         ]

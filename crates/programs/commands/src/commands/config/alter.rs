@@ -135,7 +135,7 @@ pub async fn run(admin: &AdminClient, call: AlterConfigs, format: Format) -> Res
 }
 
 fn table(report: &Report, out: &mut dyn std::io::Write) -> std::io::Result<()> {
-    let mut table = Table::new(["WHOSE", "STATUS"]);
+    let mut table = Table::new(["RESOURCE", "STATUS"]);
     for altered in &report.resources {
         let status = match (&altered.error, altered.altered) {
             (Some(_), _) => "failed",

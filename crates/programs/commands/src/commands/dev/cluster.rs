@@ -37,7 +37,7 @@ pub struct Cluster {
     port: u16,
 
     /// Directory for the brokers' data and logs; the next start finds it as it was
-    #[arg(long, value_name = "FOLDER", default_value = "headwater-cluster")]
+    #[arg(long, value_name = "DIR", default_value = "headwater-cluster")]
     folder: PathBuf,
 
     /// Close the cluster with TLS, SASL and ACLs: make certificates and a user, and write the client's settings

@@ -18,7 +18,7 @@ pub struct Recover {
     folder: PathBuf,
 
     /// Its metadata.log.dir, if that is another directory
-    #[arg(long, value_name = "FOLDER")]
+    #[arg(long, value_name = "DIR")]
     metadata_dir: Option<PathBuf>,
 
     /// Recover without asking; otherwise only a terminal is asked, and a script gets the plan
