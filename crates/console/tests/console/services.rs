@@ -34,7 +34,7 @@ async fn only_a_service_that_applies_the_users_acls_needs_no_permission_on_the_c
         for (name, input) in [("sql.run", &select), ("schemas.subject", &subject)] {
             let (status, text) = console.log_in("alice").await.call(name, input.clone()).await;
             assert!(
-                status == 403 && text.contains("DESCRIBE on the cluster"),
+                status == 403 && text.contains("DESCRIBE permission on the cluster"),
                 "{services}: {text}"
             );
         }

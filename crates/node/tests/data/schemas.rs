@@ -227,7 +227,8 @@ fn a_deleted_id_stops_passing_after_a_minute() {
 #[test]
 fn payloads_that_look_like_many_ids_cost_few_lookups() {
     let mut broker = validating(&[]);
-    for (count, lookups_max) in [(1_000, 8), (1_001, 0)] {
+    // Eight questions are open at a time, so the first answer makes room for a ninth.
+    for (count, lookups_max) in [(1_000, 9), (1_001, 0)] {
         let ids: Vec<_> = (0..count).map(|id: u64| (id << 24).to_be_bytes()).collect();
         broker.send(V, &request(&ids.iter().map(|id| Some(&id[..])).collect::<Vec<_>>()));
         assert!(answer(&mut broker, |_| Some(false)) <= lookups_max);
