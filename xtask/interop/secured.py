@@ -31,7 +31,7 @@ ALICE = FOLDER / "alice.pem"
 
 
 def openssl(words: str, given: bytes = b"") -> bytes:
-    return subprocess.run(["openssl", *words.split()], input=given, capture_output=True, check=True, cwd=DIR).stdout
+    return subprocess.run(["openssl", *words.split()], input=given, capture_output=True, check=True, cwd=FOLDER).stdout
 
 
 def make_certificates() -> None:
