@@ -87,6 +87,12 @@ fn objects(bytes: usize) -> String {
     format!("[{}1]", item.repeat(bytes / item.len()))
 }
 
+/// A registration with tags for so many fields. The registry copies them, and keeps them in memory.
+fn tagged(count: usize) -> String {
+    let tags: Value = (0..count).map(|field| (format!("{field:x}"), json!([""]))).collect();
+    json!({"schema": "\"int\"", "metadata": {"tags": tags}}).to_string()
+}
+
 fn record(data: &str) -> String {
     format!(r#"{{"value": {{"type": "JSONSCHEMA", "schema": "{{}}", "data": {data}}}}}"#)
 }
@@ -131,6 +137,7 @@ fn the_largest_bodies_take_turns_and_short_ones_do_not_multiply() {
             format!(r#"{{"compatibility": "FULL", "note": {}}}"#, objects(1_400_000)),
             "FULL",
         ),
+        ("registry", "POST /subjects/tagged/versions", tagged(17_000), r#""version":1"#),
         ("rest", produce, record(&objects(1_000_000)), r#""error_code":200"#),
         ("rest", produce, json!({"value": own}).to_string(), r#""error_code":200"#),
         (
@@ -151,10 +158,18 @@ fn the_largest_bodies_take_turns_and_short_ones_do_not_multiply() {
     let schema =
         json!({"schemaType": "JSON", "schema": format!(r#"{{"const": {}}}"#, objects(1_900_000))});
     let rows = format!(r#"{{"target": "s"}} {{"a": [{}{{}}]}}"#, r#"{"b":1},"#.repeat(600_000));
+    let too_many_tags = "The metadata and rules are too large";
     let validate = "PUT /connector-plugins/FileStreamSink/config/validate";
     for (part, route, body, setting) in [
         ("connect", validate, config.to_string(), SETTING),
         ("registry", "POST /subjects/a/versions", schema.to_string(), SETTING),
+        ("registry", "POST /subjects/a/versions", tagged(45_000), too_many_tags),
+        (
+            "registry",
+            "PUT /config/b",
+            tagged(45_000).replace("metadata", "defaultMetadata"),
+            too_many_tags,
+        ),
         ("rest", produce, record(&objects(1_200_000)), "producer.max.request.size"),
         ("sql", "POST /inserts-stream", rows, SETTING),
     ] {

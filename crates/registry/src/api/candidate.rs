@@ -138,6 +138,7 @@ impl<'a> Call<'a> {
             return Err(refused("this registry does not edit tags; write them into the schema"));
         }
         let Body { schema: text, schema_type, mut references, metadata, rule_set, .. } = body;
+        self.admit_contract(&(&metadata, &rule_set))?;
         let text = text.unwrap_or_default();
         if text.len() > TEXT_BYTES_MAX || references.len() > IMPORTS_MAX {
             return Err(Code::SchemaTooLarge.because(format_args!(

@@ -5,9 +5,20 @@ use crate::error::{Code, Refusal};
 use crate::store::Schema;
 use axum::http::StatusCode;
 use headwater_http::internal::{Shape, Tier};
+use serde::Serialize;
 
 /// A schema of this estimated memory needs no reservation, because only a few requests parse at one time.
 const FREE_COST_BYTES: usize = 16 << 20;
+
+/// The estimated memory of new metadata and rules. They stay in memory, unlike a schema's parsed form.
+const CONTRACT_BYTES_MAX: usize = 8 << 20;
+
+/// A request copies metadata and rules about so often, to merge, compare and store them.
+const CONTRACT_COPIES: usize = 6;
+
+fn contract_cost(contract: &impl Serialize) -> usize {
+    serde_json::to_vec(contract).map_or(usize::MAX, |json| Shape::of(&json).tree())
+}
 
 pub(crate) fn estimate(_path: &str, body: &[u8]) -> (Tier, usize) {
     (Tier::Low, Shape::of(body).tree_with_strings())
@@ -17,6 +28,25 @@ impl Call<'_> {
     /// Reserves the memory to parse a schema with its imports. A short body can name large ones.
     pub(super) fn reserve_for(self, context: &str, schema: &Schema) -> Result<(), Refusal> {
         self.reserve(self.store.cost(context, schema))
+    }
+
+    /// Reserves the memory for the metadata and the rules that a request brings.
+    pub(super) fn admit_contract(self, contract: &impl Serialize) -> Result<(), Refusal> {
+        let bytes = contract_cost(contract);
+        if bytes > CONTRACT_BYTES_MAX {
+            return Err(Code::TooLarge.because(format_args!(
+                "The metadata and rules are too large. They would need about {} MiB of memory, and may have {} MiB.",
+                bytes.div_ceil(1 << 20),
+                CONTRACT_BYTES_MAX >> 20
+            )));
+        }
+        self.reserve(bytes * CONTRACT_COPIES)
+    }
+
+    /// The same for those that a short request inherits.
+    pub(super) fn reserve_for_contract(self, schema: &Schema) -> Result<(), Refusal> {
+        let bytes = contract_cost(&(&schema.metadata, &schema.rule_set));
+        self.reserve(bytes.saturating_mul(CONTRACT_COPIES))
     }
 
     /// Raises the request's reservation to `bytes`.

@@ -42,6 +42,7 @@ impl Call<'_> {
         let mut candidate = sent.clone();
         if !imports {
             candidate.inherit(latest, &config);
+            self.reserve_for_contract(&candidate.schema)?;
         }
         let answer = |records, id, version, schema: &Schema| {
             write(records, Answer { id, version, guid: schema.guid(), schema })

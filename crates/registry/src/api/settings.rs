@@ -36,6 +36,7 @@ impl Call<'_> {
             return Err(Code::InvalidCompatibility
                 .because("The request sets nothing. Name a level as `compatibility`."));
         }
+        self.admit_contract(&sent)?;
         let old = self.store.own_config(scope).cloned().unwrap_or_default();
         let mut kept = old.clone();
         sent.keys().for_each(|name| kept.clear(name));
