@@ -216,10 +216,10 @@ async fn the_subject_of_a_topic_gives_the_context_and_the_rules() {
     assert_eq!(desk.ok("consume pay -e", ""), "\0\0\0\0\x01\x02\x04\n".repeat(2));
     assert_eq!(desk.ok("consume pay -e --schemas", ""), line.repeat(2));
     assert_eq!(desk.ok("schema get :.eu: --id 1", ""), desk.ok("schema get :.eu:pay-value", ""));
-    assert_eq!(
-        desk.json("schema check-migration"),
-        json!({"subjects": 2, "versions": 2, "findings": []})
-    );
+    let mut report = desk.json("schema check-migration");
+    let notes = report.as_object_mut().unwrap().remove("notes").unwrap().to_string();
+    assert!(notes.contains("without versions") && notes.contains("no aliases"), "{notes}");
+    assert_eq!(report, json!({"subjects": 2, "versions": 2, "findings": []}));
 
     let rule = json!({"name": "hide", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT"});
     let mut file = json!({"headwater_schema_export": 1, "registry": {}, "versions": []});

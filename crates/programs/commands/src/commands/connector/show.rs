@@ -29,9 +29,9 @@ pub async fn list(worker: &Worker<'_>, format: Format) -> Result<(), Failures> {
     let rows: Vec<Value> = all.as_object().into_iter().flatten().map(row).collect();
     print(format, &rows, |rows, out| {
         let headings =
-            ["NAME", "TYPE", "STATE", ">TASKS", ">RUNNING", ">RETRYING", ">FAILED", "CLASS"];
+            ["NAME", "TYPE", "STATE", ">TASKS", ">RUNNING", ">FAILED", "CLASS", ">RETRYING"];
         let columns =
-            ["/name", "/type", "/state", "/tasks", "/running", "/retrying", "/failed", "/class"];
+            ["/name", "/type", "/state", "/tasks", "/running", "/failed", "/class", "/retrying"];
         write_rows(Table::new(headings), rows, &columns, out)
     })
 }

@@ -9,7 +9,7 @@ use crate::schema_file::read_text;
 use clap::Args;
 use headwater_registry_client::{Backup, RegistryClient, RegistryError};
 use serde::Serialize;
-use std::io::{self, Write};
+use std::io::{self, IsTerminal, Write};
 use std::path::{Path, PathBuf};
 use tempfile::NamedTempFile;
 
@@ -43,7 +43,8 @@ impl Export {
                 .with_remedy("`headwater schema check-migration` lists all such versions; delete them permanently"),
             _ => Failure::from(error),
         })?;
-        for note in &notes {
+        // The notes are the same each time, so a scheduled backup stays quiet.
+        for note in notes.iter().filter(|_| io::stderr().is_terminal()) {
             tell(&format!("note: {}", printable(note)));
         }
         if self.file == Path::new("-") {
