@@ -196,9 +196,11 @@ async fn a_connector_that_names_the_registry_of_another_node_uses_that_of_its_wo
     let login = "basic.auth.user.info=worker:secret";
     worker(&broker, &format!("{other} {login}")).start().await.unwrap().shutdown().await;
 
-    let own = format!("schema.registry.url={} {login}", registry.url());
+    let directory = tempfile::tempdir().unwrap();
+    let allowed = format!("file.connectors.allowed.paths={}", directory.path().display());
+    let own = format!("schema.registry.url={} {login} {allowed}", registry.url());
     let own = worker(&broker, &own).start().await.unwrap();
-    let file = tempfile::NamedTempFile::new().unwrap();
+    let file = tempfile::NamedTempFile::new_in(&directory).unwrap();
     std::fs::write(file.path(), "a line\n").unwrap();
     let config = format!(
         "connector.class=FileStreamSource topic=t file={} value.converter=AvroConverter value.converter.{other}",
