@@ -98,7 +98,7 @@ export function EmptyTopic({ topic: { name, partitions: all } }: { topic: TopicR
   const [partitions, partitionField] = usePartitions(all);
   const input = partitions && { topic: name, partitions };
   const preview = useRead("topics.preview_empty", input, 3000);
-  const behind = useRead("topics.readers", { name }).data?.filter((it) => Number(it.lag.records?.value) > 0) ?? [];
+  const behind = useRead("topics.readers", { name }, 3000).data?.filter((it) => Number(it.lag.records?.value) > 0) ?? [];
   const run = async (): Promise<string> => `Emptied ${counted(input ? (await call("topics.empty", input)).length : 0, "partition")} of ${name}.`;
   return (
     <Form submit="Empty" command={about("delete-records", name, ...partitionOption(partitions), "--execute")} confirm={name} disabled={!preview.data?.length} run={run}>
