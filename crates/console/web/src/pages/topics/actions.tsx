@@ -115,7 +115,7 @@ export function EmptyTopic({ topic: { name, partitions: all } }: { topic: TopicR
 }
 
 export function Delete({ topic: { name, records } }: { topic: TopicRow }): JSX.Element {
-  const active = useRead("topics.readers", { name }).data?.filter((it) => it.members > 0) ?? [];
+  const active = useRead("topics.readers", { name }, 3000).data?.filter((it) => it.members > 0) ?? [];
   const run = async (): Promise<string> => {
     await call("topics.delete", { name });
     go(link("topics"));
