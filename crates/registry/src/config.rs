@@ -23,6 +23,9 @@ const TOPIC_CONFIG: &str = "kafkastore.topic.config.";
 
 const NO_PLUGINS: &str = "the registry runs no Java plug-ins";
 
+/// The value of `api.compatibility` for clients that rely on the error codes of that release.
+const LEGACY: &str = "0.1.1";
+
 const NO_ENCRYPTION: &str = "the registry does not encrypt new metadata; \
     to accept that and decrypt the existing metadata, rename the setting to metadata.encoder.old.secret";
 
@@ -50,6 +53,7 @@ headwater_settings::table! {
     VALIDATES_FIELDS = flag("schema.validate.fields");
     VALIDATES_NEW = flag("schema.validate.new.schemas").or("true");
     IS_MODE_MUTABLE = flag("mode.mutability").or("true");
+    COMPATIBILITY = text("api.compatibility").one_of(&["confluent", LEGACY]).or("confluent");
     ID_MIN = number("schema.id.min", 1, ID_MIN_MAX);
     KEYS_TOPIC = text("metadata.encoder.topic").or("_schema_encoders");
     OLD_SECRET = text("metadata.encoder.old.secret");
@@ -127,6 +131,7 @@ pub struct RegistryConfig {
     pub(crate) host_name: Option<String>,
     pub(crate) peer_scheme: Option<String>,
     pub(crate) may_lead: bool,
+    pub(crate) is_legacy: bool,
     pub(crate) session_timeout: Duration,
     pub(crate) heartbeat_interval: Duration,
     pub(crate) rebalance_timeout: Duration,
@@ -216,6 +221,7 @@ impl RegistryConfig {
             host_name: settings.value(HOST_NAME),
             peer_scheme: settings.value(PEER_SCHEME),
             may_lead: parsed(&settings, MAY_LEAD)?,
+            is_legacy: settings.text(COMPATIBILITY) == LEGACY,
             session_timeout,
             heartbeat_interval: time(HEARTBEAT),
             rebalance_timeout: time(REBALANCE),

@@ -108,8 +108,13 @@ impl Registry {
         let (jobs, queue) = mpsc::channel(JOBS_MAX);
         let (stop, stopped) = oneshot::channel();
         let patience = config.session_timeout + PATIENCE_AFTER_SESSION;
-        let handler =
-            Handler { shared: shared.clone(), jobs, forwarder: server.forwarder(), patience };
+        let handler = Handler {
+            shared: shared.clone(),
+            jobs,
+            forwarder: server.forwarder(),
+            patience,
+            is_legacy: config.is_legacy,
+        };
         let (mut tasks, mut watch) = (JoinSet::new(), JoinSet::new());
         tasks.spawn(Leader::join(shared.clone(), &config, identity).run(queue));
         tasks.spawn(server.serve(handler.into_service(authorizer), async { drop(stopped.await) }));

@@ -40,6 +40,8 @@ pub(crate) struct Handler {
     pub forwarder: Forwarder,
     /// The time that a change may take. It covers an election.
     pub patience: Duration,
+    /// All clients get the error codes of release 0.1.1.
+    pub is_legacy: bool,
 }
 
 impl Handler {
@@ -61,7 +63,12 @@ impl Handler {
             return refused(Code::Store.because("The registry does not know its caller."));
         };
         let outcome = self.answer(&parts, body, permissions.clone()).await;
-        let mut response = outcome.unwrap_or_else(|refusal| refused(audited(refusal, permissions)));
+        let mut response = outcome.unwrap_or_else(|refusal| match audited(refusal, permissions) {
+            Refusal { code: Code::Incompatible, message, .. } if self.expects_409(&parts) => {
+                error_answer(StatusCode::CONFLICT, StatusCode::CONFLICT.as_u16(), &message)
+            }
+            refusal => refused(refusal),
+        });
         let accepted = parts.headers.get(header::ACCEPT).and_then(|it| it.to_str().ok());
         if accepted.is_some_and(|it| it.contains("application/json") && !it.contains(CONTENT_TYPE))
         {
@@ -70,6 +77,12 @@ impl Handler {
                 .insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
         }
         response
+    }
+
+    /// An incompatible schema had the code 409 in earlier releases, ours and Confluent's. franz-go knows no other.
+    fn expects_409(&self, parts: &Parts) -> bool {
+        let agent = parts.headers.get(header::USER_AGENT);
+        self.is_legacy || agent.is_some_and(|it| it.as_bytes().starts_with(b"franz-go"))
     }
 
     async fn answer(
