@@ -8,9 +8,8 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from brokers import Broker, Folder
-from folders import command_line
-from harness import PATIENCE_S, bootstrap, case, equal, eventually, main, topic
+from brokers import CLI, Broker, Folder
+from harness import PATIENCE_S, bootstrap, case, equal, eventually, main, run, topic
 from registry import peers
 from registry.process import Registry, exchange
 
@@ -136,7 +135,7 @@ def a_registration_among_many_schemas() -> None:
 def one_batch(broker: Broker, size: int, codec: str, batch_size: int) -> bytes:
     """A batch of librdkafka whose values have the schema id 1."""
     name, chance = topic(), random.Random(1)
-    command_line("topic", "create", name, "-b", broker.at)
+    run([CLI, "topic", "create", name, "-b", broker.at])
     writer = peers.Producer({"bootstrap.servers": broker.at, "compression.type": codec, "linger.ms": 3000, "batch.size": batch_size})
     writer.list_topics(name)
     words = [chance.randbytes(4).hex().encode() for _ in range(500)]
@@ -170,8 +169,8 @@ def validation() -> None:
         for size, codec, batch_size, requests in BATCHES:
             with Folder() as folder, Broker(folder, "--set", f"confluent.schema.registry.url={registry.url}").serving() as broker:
                 batch = one_batch(broker, size, codec, batch_size)
-                command_line("topic", "create", "checked", "--config", "confluent.value.schema.validation=true", "-b", broker.at)
-                command_line("topic", "create", "default", "-b", broker.at)
+                run([CLI, "topic", "create", "checked", "--config", "confluent.value.schema.validation=true", "-b", broker.at])
+                run([CLI, "topic", "create", "default", "-b", broker.at])
                 ratios = []
                 for pair in range(PAIRS + 1):
                     seconds = {name: cpu_for(broker, name, batch, requests) for name in sorted(["checked", "default"], reverse=pair % 2 == 1)}
