@@ -1,6 +1,6 @@
 //! Confluent's settings.
 
-use crate::{broker, call, call_with, config, get, schema, start};
+use crate::{broker, call, config, get, schema, start};
 use serde_json::json;
 
 #[test]
@@ -48,17 +48,15 @@ async fn a_file_of_confluents_registry_works() {
     assert_eq!(clusters["schema-registry-cluster"], "registries");
 }
 
+/// The round `registry` checks that franz-go gets the old code without the setting.
 #[tokio::test(flavor = "multi_thread")]
-async fn clients_that_know_only_the_old_code_of_an_incompatible_schema_get_it() {
+async fn a_setting_keeps_the_old_code_of_an_incompatible_schema() {
     let broker = broker();
-    for (compatibility, agent, code) in
-        [("confluent", "curl", 40901), ("confluent", "franz-go", 409), ("0.1.1", "curl", 409)]
-    {
+    for (compatibility, code) in [("confluent", 40901), ("0.1.1", 409)] {
         let registry = start(&broker, &[("api.compatibility", compatibility)]).await.unwrap();
         let register = "POST /subjects/a/versions";
         assert_eq!(call(&registry, register, schema("A")).await.0, 200);
-        let headers = vec![("user-agent", agent.to_owned())];
-        let (status, answer) = call_with(&registry, headers, register, schema("B")).await;
+        let (status, answer) = call(&registry, register, schema("B")).await;
         assert_eq!((status, &answer["error_code"]), (409, &json!(code)), "{answer}");
         registry.shutdown().await;
     }
