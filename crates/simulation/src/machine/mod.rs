@@ -577,7 +577,7 @@ impl Machine {
     /// A broker does not start.
     fn refuse(&mut self, reason: String, now: Micros) -> Reaction {
         let mut reaction = Reaction::default();
-        if reason.contains("move the folder") && self.metadata_damage.take().is_some() {
+        if reason.contains("move the directory") && self.metadata_damage.take().is_some() {
             // The operator moves the folder away, as the error says.
             self.replace_disk(self.disk.kill());
             let error = self.remove_metadata().err();
