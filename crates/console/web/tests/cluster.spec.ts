@@ -1,6 +1,6 @@
 // The overview, the brokers and the transactions.
 import type { Locator, Page } from "@playwright/test";
-import { test as base, commandOf, createTopic, expect, expectDenied, inspect, logIn, open } from "./fixtures";
+import { test as base, commandOf, createTopic, expect, expectDenied, inspect, logIn, open, searchList } from "./fixtures";
 import { type Nodes, hang, startNodes } from "./nodes";
 import { startConsole } from "./platform";
 
@@ -67,6 +67,7 @@ test("an open transaction is listed until it ends @kafka", async ({ page, demo }
   const input = "(echo one; for _ in $(seq 1200); do [ -e cluster-commit ] && break; sleep 0.2; done)";
   const producer = demo.shell(`${input} | headwater produce cluster-open --transactional-id '${id}' -X transaction.timeout.ms=600000`);
   await page.goto(`${demo.url}/transactions`);
+  await searchList(page, "open transactions", id);
   const row = rows(page, "open transactions").filter({ hasText: id });
   await expect(row).toContainText(/Ongoing.*10 min.*cluster-open-0/);
   await expect(page.getByText("no hanging transactions")).toBeVisible();

@@ -1,6 +1,6 @@
 // The pages of Connect. The tests run only the generator, which connects to nothing.
 import type { ConnectorCheck, ConnectorDetails, ConnectorForm } from "../src/types";
-import { allowReader, commandOf, expect, expectDenied, inspect, logIn, open, test } from "./fixtures";
+import { allowReader, commandOf, expect, expectDenied, inspect, logIn, open, searchList, test } from "./fixtures";
 import type { Platform } from "./platform";
 
 const GENERATOR = { "connector.class": "headwater.GeneratorConnector", iterations: "3" };
@@ -13,6 +13,7 @@ const create = (platform: Platform, config: object): Promise<string> =>
 test("a connector is created from its form, paused, resumed, restarted and deleted", async ({ page, demo }) => {
   const name = "<b>users</b> & co";
   await page.goto(`${demo.url}/connectors`);
+  await searchList(page, "connectors", "orders-generator");
   await expect(page.getByRole("row", { name: /orders-generator/ })).toContainText("Running");
   await inspect(page, "connectors");
   let dialog = await open(page, "Create connector");
@@ -56,6 +57,7 @@ test("a failed task shows its error, and pasted JSON fixes it", async ({ page, d
   const config = { name: "failing", "kafka.topic": "failing" };
   await create(demo, { ...config, "value.converter": "org.apache.kafka.connect.converters.ByteArrayConverter" });
   await page.goto(`${demo.url}/connectors`);
+  await searchList(page, "connectors", "failing");
   await expect(page.getByRole("row", { name: /failing/ })).toContainText("1 failed");
   await page.getByRole("link", { name: "failing" }).click();
   const { tasks } = (await (await fetch(`${at(demo, "failing")}/status`)).json()) as { tasks: [{ trace: string }] };

@@ -60,6 +60,9 @@ export async function allowReader(page: Page, platform: Platform, acl: string, c
   await expect.poll(async () => (await page.request.post(`${platform.url}/api/${call}`, { data: {} })).text()).toContain(shown);
 }
 
+/** Searches a list. It shows only one page, and other tests leave rows in a shared cluster, so search before you expect a row or its absence. */
+export const searchList = (page: Page, list: string, text: string): Promise<void> => page.getByLabel(`Search ${list}`, { exact: true }).fill(text);
+
 /** Opens the dialog of an action. */
 export async function open(within: Page | Locator, label: string): Promise<Locator> {
   await within.getByRole("button", { name: label, exact: true }).click();

@@ -1,7 +1,7 @@
 // The list of groups, a group's tabs, and each change: with permissions, without, and in a console that is read-only.
 import type { Locator, Page } from "@playwright/test";
 import { quote } from "../src/format";
-import { commandOf, createTopic, expect, expectDenied, inspect, logIn, open, test } from "./fixtures";
+import { commandOf, createTopic, expect, expectDenied, inspect, logIn, open, searchList, test } from "./fixtures";
 import type { Platform } from "./platform";
 
 const submit = (dialog: Locator): Promise<void> => dialog.locator("[type=submit]").click();
@@ -30,7 +30,7 @@ test("a group shows its lag, and its members while they run @kafka", async ({ pa
   await page.goto(`${demo.url}/groups`);
   await expect(page.getByRole("table")).toBeVisible();
   await inspect(page, "groups");
-  await page.getByLabel("Search groups").fill("groups-seen");
+  await searchList(page, "groups", "groups-seen");
   await expect(page.getByRole("cell")).toHaveText([name, "Empty", "12", /./, "0", "classic", "groups-seen"]);
   await page.getByRole("link", { name }).click();
   await expect(column(page, 7)).toHaveText(["6", "6"]);

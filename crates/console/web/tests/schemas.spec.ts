@@ -1,5 +1,5 @@
 // The pages of the schema registry, and the pages of services that are not configured.
-import { allowReader, commandOf, expect, expectDenied, inspect, logIn, open, test } from "./fixtures";
+import { allowReader, commandOf, expect, expectDenied, inspect, logIn, open, searchList, test } from "./fixtures";
 import { startConsole } from "./platform";
 
 const record = (...fields: string[]): string => `{"type":"record","name":"Parcel","fields":[${fields.join(",")}]}`;
@@ -56,6 +56,7 @@ test("a subject links to its topic and its references", async ({ page, demo }) =
   await demo.shell(`headwater topic create invoices
     echo 'syntax = "proto3"; message Money { int64 cents = 1; }' | headwater schema register money - --type protobuf`);
   await page.goto(`${demo.url}/schemas`);
+  await searchList(page, "subjects", "money");
   await expect(page.getByRole("row", { name: /money/ })).toContainText("Protobuf");
   await inspect(page, "schemas");
   const dialog = await open(page, "Set default compatibility");

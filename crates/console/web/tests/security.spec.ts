@@ -1,6 +1,6 @@
 // Users, ACLs and quotas.
 import type { Locator, Page } from "@playwright/test";
-import { commandOf, expect, inspect, logIn, open, test } from "./fixtures";
+import { commandOf, expect, inspect, logIn, open, searchList, test } from "./fixtures";
 import { firstFreePort } from "./ports";
 import { start } from "./platform";
 
@@ -20,6 +20,7 @@ async function typePassword(dialog: Locator, password: string): Promise<void> {
 test("a user is created and deleted, and the command has no password @kafka", async ({ page, demo }) => {
   const name = "<i>ann</i> o'b";
   await page.goto(`${demo.url}/security`);
+  await searchList(page, "users", name);
   let dialog = await open(page, "Create user");
   await dialog.getByLabel("Name").fill(`User:${name}`);
   await typePassword(dialog, "first-secret");
@@ -67,6 +68,7 @@ test("presets add ACLs, and a removal takes exactly one", async ({ page, secured
   const list = async (): Promise<string[]> =>
     (await secured.shell("headwater acl list")).split("\n").filter((it) => it.includes(principal)).map((it) => it.replace(principal, "").trim().replace(/ +/g, " "));
   await logIn(page, secured, "admin", "/security/acls");
+  await searchList(page, "ACLs", principal);
   let dialog = await open(page, "Add ACLs");
   await dialog.getByLabel("Principal").fill(principal);
   await dialog.getByLabel("Preset").selectOption("consumer");
@@ -109,9 +111,13 @@ test("a cluster without an authorizer says how to turn one on @kafka", async ({ 
 });
 
 test("a quota is set, changed and removed @kafka", async ({ page, demo }) => {
-  const list = (): Promise<string> => demo.shell("headwater quota list");
+  const lines = async (): Promise<string[]> => (await demo.shell("headwater quota list")).trim().replace(/ +/g, " ").split("\n");
+  const others = await lines();
+  // The list without its heading and the quotas of other tests.
+  const list = async (): Promise<string> => (await lines()).slice(1).filter((it) => !others.includes(it)).join("\n");
   const clients = "user=<u>batch</u>, client-id=<default>";
   await page.goto(`${demo.url}/security/quotas`);
+  await searchList(page, "quotas", clients);
   let dialog = await open(page, "Set a quota");
   await dialog.getByLabel("Applies to").selectOption("user client-id");
   await dialog.getByLabel("User", { exact: true }).fill("<u>batch</u>");
@@ -131,7 +137,7 @@ test("a quota is set, changed and removed @kafka", async ({ page, demo }) => {
   await dialog.getByLabel("Produce").fill("");
   await dialog.getByLabel("Consume").fill("2000");
   await submit(dialog, "Set");
-  await expect.poll(list).toMatch(/VALUE\n.*consumer_byte_rate +2000\n.*request_percentage +50\n$/);
+  await expect.poll(list).toMatch(/^.*consumer_byte_rate 2000\n.*request_percentage 50$/);
   await expect(rows(page, clients)).toContainText("2.0 KiB/s");
   await submit(await open(rows(page, clients), "Remove"), "Remove", "<u>batch</u>");
   await expect.poll(list).not.toContain("batch");
@@ -142,6 +148,7 @@ test("a quota is set, changed and removed @kafka", async ({ page, demo }) => {
 test("a form does not overwrite a newer quota @kafka", async ({ page, demo }) => {
   await demo.shell("headwater quota set --user contested request_percentage=10");
   await page.goto(`${demo.url}/security/quotas`);
+  await searchList(page, "quotas", "user=contested");
   const dialog = await open(rows(page, "user=contested"), "Change");
   await demo.shell("headwater quota set --user contested request_percentage=20");
   await expect(rows(page, "user=contested")).toContainText("20%");
@@ -177,10 +184,12 @@ test("a user without permissions is refused, and nothing changes", async ({ page
   expect(await state()).toBe(before);
 });
 
-test("a read-only console has no buttons, and refuses the changes", async ({ page, readOnly }) => {
-  for (const [path, search] of [["", "users"], ["/quotas", "quotas"]]) {
+test("a read-only console has no buttons, and refuses the changes", async ({ page, demo, readOnly }) => {
+  await demo.shell("headwater user set unchangeable --generate; headwater quota set --user unchangeable request_percentage=10");
+  for (const [path, list] of [["", "users"], ["/quotas", "quotas"]] as const) {
     await page.goto(`${readOnly.url}/security${path}`);
-    await expect(page.getByLabel(`Search ${search}`)).toBeVisible();
+    await searchList(page, list, "unchangeable");
+    await expect(rows(page, "unchangeable")).toBeVisible();
     await expect(page.getByRole("button", { name: /^(Create user|Set a quota|Set password|Delete|Change|Remove)$/ })).toHaveCount(0);
   }
   for (const [name, data] of Object.entries(CHANGES)) {

@@ -1,6 +1,6 @@
 // The SQL page.
 import type { Page } from "@playwright/test";
-import { allowReader, commandOf, expect, inspect, logIn, test } from "./fixtures";
+import { allowReader, commandOf, expect, inspect, logIn, searchList, test } from "./fixtures";
 import type { Platform } from "./platform";
 
 const sql = (platform: Platform, text: string): Promise<string> => platform.shell(`headwater sql --timeout 2m <<'EOF'\n${text}\nEOF`);
@@ -19,6 +19,7 @@ INSERT INTO digits VALUES (9007199254740993, 1234567890123456789012.50, '<img sr
 SELECT * FROM digits;`;
   await page.goto(`${demo.url}/sql?text=${encodeURIComponent(script)}`);
   await expect(editor(page)).toContainText("9007199254740993");
+  await searchList(page, "the catalogue", "ORDERS");
   await expect(page.getByRole("region", { name: "Catalog" })).toContainText("ORDERS");
   await expect(page.getByText("No results yet")).toBeVisible();
   expect(await sql(demo, "SHOW STREAMS;")).not.toContain("DIGITS");
@@ -50,6 +51,7 @@ test("the editor completes, and a live table updates by key until it is stopped 
   const pushes = async (): Promise<number> => (await sql(demo, "SHOW QUERIES;")).match(/PUSH/g)?.length ?? 0;
   await page.goto(`${demo.url}/sql`);
   const catalogue = page.getByRole("region", { name: "Catalog" });
+  await searchList(page, "the catalogue", "REVENUE_BY_PRODUCT");
   await catalogue.locator("summary", { hasText: /^REVENUE_BY_PRODUCT/ }).click();
   await editor(page).pressSequentially("select quanti");
   // The list of functions may come late, and that closes the completions.

@@ -2,7 +2,7 @@
 import type { Page } from "@playwright/test";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { createTopic, expect, inspect } from "./fixtures";
+import { createTopic, expect, inspect, searchList } from "./fixtures";
 import { start } from "./platform";
 import { CLIENT_SECRET, type IdentityProvider, startProvider } from "./provider";
 import type { Proxy } from "./proxy";
@@ -62,6 +62,7 @@ test("the person's ACLs decide on each console, and a logout also ends the provi
   await allow(page, "carol");
   await expect(page).toHaveURL(`${sso.proxy.url}/topics?a=b`);
   await expect(page.getByText("oidc:carol", { exact: true })).toBeVisible();
+  await searchList(page, "topics", "sso-");
   await expect(page.getByRole("link", { name: "sso-allowed" })).toBeVisible();
   await expect(page.getByRole("link", { name: "sso-hidden" })).toHaveCount(0);
 

@@ -1,5 +1,5 @@
 // Several clusters, a sub-path, and logins behind a load balancer.
-import { createTopic, expect, inspect, logIn } from "./fixtures";
+import { createTopic, expect, inspect, logIn, searchList } from "./fixtures";
 import { firstFreePort } from "./ports";
 import { SUB_PATH } from "./proxy";
 import { downloaded } from "./records";
@@ -14,12 +14,14 @@ test("each cluster has its own address, login and settings", async ({ page, demo
     ...named("secured", [securedBrokers, ...FORM]),
   ]);
   await logIn(page, own, "admin", "/clusters/secured/topics");
+  await searchList(page, "topics", "teams-of-");
   await expect(page.getByRole("link", { name: "teams-of-secured" })).toHaveAttribute("href", "/clusters/secured/topics/teams-of-secured");
   await expect(page.getByText("Read-only", { exact: true })).toHaveCount(0);
   expect((await page.context().cookies()).map((it) => it.path)).toEqual(["/clusters/secured/api"]);
 
   await page.getByLabel("Cluster", { exact: true }).selectOption("demo");
   await expect(page).toHaveURL(`${own.url}/clusters/demo/topics`);
+  await searchList(page, "topics", "teams-of-");
   await expect(page.getByRole("link", { name: "teams-of-demo" })).toBeVisible();
   await expect(page.getByRole("link", { name: "teams-of-secured" })).toHaveCount(0);
   await expect(page.getByText("Read-only", { exact: true })).toBeVisible();
@@ -46,6 +48,7 @@ test("a cluster that is down, misconfigured or unknown affects only its own page
     await page.getByLabel("Cluster", { exact: true }).selectOption("up");
     await expect(page).toHaveURL(/\/clusters\/up\//);
     await page.getByRole("link", { name: "Topics", exact: true }).click();
+    await searchList(page, "topics", "orders");
     await expect(page.getByRole("link", { name: "orders", exact: true })).toBeVisible();
   }
 });
@@ -94,6 +97,7 @@ test("a login works on each console behind a load balancer, and outlasts the fir
   proxy.targets.splice(0, 1, second.url, third.url);
   await first.stop();
   await page.goto(`${proxy.url}/topics`);
+  await searchList(page, "topics", "teams-balanced");
   await expect(page.getByRole("link", { name: "teams-balanced" })).toBeVisible();
   await page.getByRole("button", { name: "Log out" }).click();
   await expect(page.getByLabel("Password")).toBeVisible();

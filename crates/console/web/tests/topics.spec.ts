@@ -1,7 +1,7 @@
 // The list of topics, a topic's tabs, and each change: with permissions, without, and in a console that is read-only.
 import type { Locator, Page } from "@playwright/test";
 import type { TopicList } from "../src/types";
-import { commandOf, createTopic, expect, expectDenied, inspect, logIn, open, test } from "./fixtures";
+import { commandOf, createTopic, expect, expectDenied, inspect, logIn, open, searchList, test } from "./fixtures";
 import { type Platform, startConsole, startDemo } from "./platform";
 
 const row = (page: Page, text: string): Locator => page.getByRole("row").filter({ has: page.getByText(text, { exact: true }) });
@@ -44,7 +44,7 @@ test("the list and the tabs show a topic's numbers @kafka", async ({ page, demo 
   await page.goto(`${demo.url}/topics`);
   await expect(page.getByRole("table")).toBeVisible();
   await inspect(page, "topics");
-  await page.getByLabel("Search topics").fill("topics-");
+  await searchList(page, "topics", "topics-");
   await expect(row(page, "topics-seen").getByRole("cell")).toHaveText(["topics-seen", "healthy", "1,200", /KiB/, /\/s/, "3", "1"]);
   await expect(row(page, "_topics-hidden")).toHaveCount(0);
   await page.getByLabel("Show internal topics").check();
