@@ -9,6 +9,8 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Any
 
+from confluent_kafka import Producer
+from confluent_kafka.admin import AdminClient, NewTopic
 from confluent_kafka.schema_registry import (
     ConfigCompatibilityLevel,
     Metadata,
@@ -22,7 +24,8 @@ from confluent_kafka.schema_registry import (
 )
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 
-from harness import bootstrap, case, contains, equal, main, raises, topic
+from brokers import Broker, Folder
+from harness import PATIENCE_S, bootstrap, case, contains, equal, main, raises, topic
 from registry import peers
 from registry.peers import PEERS, Job, Reference, context, create, receive, send
 from registry.process import Registry
@@ -234,6 +237,22 @@ def avros_logical_types_mean_the_same() -> None:
     equal(peers.consume(url(), name), [printed])
     peers.headwater(url(), "produce", name, text=json.dumps(printed) + "\n")
     equal(AvroDeserializer(client())(receive(name, 2)[1].value(), context(name)), value)
+
+
+@case
+def a_validating_broker_accepts_only_the_schemas_of_the_topic() -> None:
+    name = topic()
+    good = AvroSerializer(client(), record("Validated"))({"a": 1}, context(name))
+    of_other_topic = AvroSerializer(client(), record("Foreign"))({"a": 1}, context(topic()))
+    with Folder() as folder, Broker(folder, "--set", f"confluent.schema.registry.url={url()}").serving() as broker:
+        admin, producer = AdminClient({"bootstrap.servers": broker.at}), Producer({"bootstrap.servers": broker.at})
+        admin.create_topics([NewTopic(name, 1, 1, config={"confluent.value.schema.validation": "true"})])[name].result(PATIENCE_S)
+        results: list[object] = []
+        for value in (b"no schema id", of_other_topic, good):
+            producer.produce(name, value, on_delivery=lambda error, sent: results.append(error.name() if error else sent.offset()))
+            # A bad record fails its whole batch, so each record gets its own.
+            producer.flush(PATIENCE_S)
+        equal(results, ["INVALID_RECORD", "INVALID_RECORD", 0], "the errors, and the offset of the good record")
 
 
 @case
