@@ -75,6 +75,7 @@ mod dial;
 mod facts;
 mod failed_folders;
 mod first_users;
+mod folder_check;
 mod frame_budget;
 mod hand_over;
 mod hanging_disks;

@@ -5,6 +5,7 @@
 //! of each partition and the metadata log. Records are not copied.
 
 use crate::acceptor::bind;
+use crate::folder_check;
 use crate::metadata::{controller_options, is_alone};
 use crate::minimum;
 use crate::start::{StartError, endpoints, open_folders, random_u64};
@@ -48,7 +49,7 @@ pub struct StartCheck {
 /// The reason for which a start would be refused.
 pub fn check_start(server: &ServerConfig) -> Result<StartCheck, StartError> {
     check_hosts(server)?;
-    let (node, known) = rehearse_on_copy(server)?;
+    let (node, known, of_folders) = rehearse_on_copy(server)?;
     if !server.is_controller() && known.as_ref().is_some_and(|known| known.is_voter) {
         let me = server.node_id;
         return Err(StartError::CannotJoin(format!(
@@ -57,6 +58,7 @@ pub fn check_start(server: &ServerConfig) -> Result<StartCheck, StartError> {
         )));
     }
     let mut warnings = start::missing_copies(&node);
+    warnings.extend(of_folders);
     warnings.extend(minimum::ignored(server, &node.view().image));
     let mut advertised = server.advertised_listeners.clone();
     advertised
@@ -91,17 +93,21 @@ pub fn check_log_folders(server: &ServerConfig) -> Result<(), StartError> {
     rehearse_on_copy(server).map(drop)
 }
 
-fn rehearse_on_copy(server: &ServerConfig) -> Result<(Node, Option<LastKnown>), StartError> {
+/// The last part of the result is a warning about the log directories.
+fn rehearse_on_copy(
+    server: &ServerConfig,
+) -> Result<(Node, Option<LastKnown>, Option<String>), StartError> {
     let options = DiskOptions { threads: 1, ..DiskOptions::default() };
     let disk = RealDisk::start(options).map_err(StartError::Thread)?;
-    start::check_folders(server, &disk)?;
+    let warning = folder_check::check(server, &disk)?;
     // The copy has no current folder that paths could begin at.
     let mut server = server.clone();
     for folder in server.log_dirs.iter_mut().chain([&mut server.metadata_log_dir]) {
         *folder = std::path::absolute(&folder).unwrap_or_else(|_| folder.clone());
     }
     let copy = copy_for_start(&disk, &server).map_err(FolderError::from)?;
-    rehearse(Arc::new(server), Arc::new(copy))
+    let (node, known) = rehearse(Arc::new(server), Arc::new(copy))?;
+    Ok((node, known, warning))
 }
 
 /// Does what a start does before it opens logs.

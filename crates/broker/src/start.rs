@@ -4,6 +4,7 @@ use crate::acceptor::{BoundListener, ListenError, bind};
 use crate::applier::Applier;
 use crate::appointments::Appointments;
 use crate::clock::Clock;
+use crate::folder_check;
 use crate::frame_budget::FrameBudget;
 use crate::hanging_disks::HangingDisks;
 use crate::idleness::Idleness;
@@ -182,7 +183,9 @@ pub(crate) fn prepare(
     let (jobs, opening) = (start_jobs(JOBS)?, start_jobs(OPENING)?);
     let (moving, cleaning) = (start_jobs(MOVING)?, start_jobs(CLEANING)?);
     let (seed, incarnation_id) = (random_u64()?, random_uuid()?);
-    start::check_folders(&server, &*disk)?;
+    if let Some(warning) = folder_check::check(&server, &*disk)? {
+        tracing::warn!("{warning}");
+    }
     let (folders, cluster_id) = open_folders(&server, &disk)?;
     for folder in &folders {
         tell_of_replay(folder.log_folder());

@@ -4,7 +4,7 @@
 
 use headwater_broker::authorizer::{Authorizer, Operation, Resource, Verdict};
 use headwater_broker::{
-    Broker, BrokerOptions, RequestContext, ServerConfig, StartError, StopError,
+    Broker, BrokerOptions, RequestContext, ServerConfig, StartError, StopError, check_start,
 };
 use headwater_log::{Disk, DiskOptions, RealDisk};
 use headwater_protocol::Request;
@@ -217,6 +217,39 @@ async fn an_empty_log_folder_of_a_cluster_begins_no_other_one() {
         assert!(refused.to_string().contains("there is no metadata log in"), "{refused}");
         assert!(!missing.exists(), "nothing was written");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_metadata_log_that_a_changed_setting_has_left_behind_is_named() {
+    let place = tempfile::tempdir().expect("a folder");
+    let [data, new] = ["data", "new"].map(|name| place.path().join(name));
+    let broker = Broker::start(stored(&data)).await.expect("a broker starts");
+    broker.shutdown().await.expect("stopped cleanly");
+    let [old_name, new_name] = [&data, &new].map(|name| name.to_str().expect("in Unicode"));
+    let config = |log_dirs: &str, metadata: &str| {
+        ServerConfig::embedded().set("log.dirs", log_dirs).set("metadata.log.dir", metadata)
+    };
+    let fix = format!("set metadata.log.dir={old_name}.");
+
+    let moved = config(old_name, new_name).build().expect("sound settings");
+    for server in [moved, stored_in(&[&new, &data])] {
+        let refused = Broker::start(server).await.expect_err("refused").to_string();
+        assert!(refused.contains(&fix), "{refused}");
+        assert!(!new.exists(), "nothing was written");
+    }
+
+    // The check connects to no controller.
+    let member = config(old_name, new_name)
+        .set("node.id", "1")
+        .set("process.roles", "broker")
+        .set("controller.listener.names", "CONTROLLER")
+        .set("controller.quorum.bootstrap.servers", "127.0.0.1:9093");
+    let check = check_start(&member.build().expect("sound settings")).expect("it may start");
+    assert!(check.warnings.iter().any(|warning| warning.contains(&fix)), "{check:?}");
+
+    let fixed = config(&format!("{new_name},{old_name}"), old_name);
+    let broker = Broker::start(fixed.build().expect("sound settings")).await.expect("it starts");
+    broker.shutdown().await.expect("stopped cleanly");
 }
 
 #[tokio::test(flavor = "multi_thread")]

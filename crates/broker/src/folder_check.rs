@@ -1,0 +1,42 @@
+//! Checks the log directories before a start, and finds a metadata log that a changed setting has left behind.
+
+use headwater_log::{Disk, FolderError, MetadataLog, survey_folder};
+use headwater_metadata::config::ServerConfig;
+use headwater_node::start::{self, OpenFoldersError};
+use std::path::{Path, PathBuf};
+
+/// Gives a warning if the metadata log is in another directory than the settings say. That is an error for a single
+/// node. A node with other controllers may start, because it can copy the metadata from them.
+pub(crate) fn check(
+    server: &ServerConfig,
+    disk: &dyn Disk,
+) -> Result<Option<String>, OpenFoldersError> {
+    let Some(found) = misplaced_metadata(server, disk) else {
+        return start::check_folders(server, disk).map(|()| None);
+    };
+    let (wanted, shown) = (server.metadata_log_dir.display(), found.display());
+    let problem = format!(
+        "it has a metadata log, but there is no metadata log in {wanted}, where the settings expect it. \
+         If metadata.log.dir or the first of log.dirs has changed, set metadata.log.dir={shown}. \
+         If the disk of {wanted} is not mounted, mount it"
+    );
+    if !server.names_other_controllers() {
+        return Err(FolderError::Foreign { file: found.to_owned(), problem }.into());
+    }
+    start::check_folders(server, disk)?;
+    Ok(Some(format!(
+        "{shown}: {problem}. Otherwise this node waits until it can copy the metadata from another controller"
+    )))
+}
+
+/// The log directory that has a metadata log although `metadata.log.dir` has none.
+fn misplaced_metadata<'a>(server: &'a ServerConfig, disk: &dyn Disk) -> Option<&'a Path> {
+    // `start::check_folders` reports a directory that cannot be read.
+    let has = |folder: &Path, log: MetadataLog| {
+        survey_folder(disk, folder).is_ok_and(|survey| survey.metadata == log)
+    };
+    let wanted = server.metadata_log_dir.as_path();
+    let mut folders = server.log_dirs.iter().map(PathBuf::as_path);
+    let found = folders.find(|&folder| folder != wanted && has(folder, MetadataLog::Headwater))?;
+    has(wanted, MetadataLog::Missing).then_some(found)
+}
