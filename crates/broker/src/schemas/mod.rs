@@ -27,7 +27,7 @@ type Settings = BTreeMap<String, String>;
 pub type EmbeddedRegistry =
     Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Settings> + Send>> + Send + Sync>;
 
-/// What the other threads share with [`look_up`].
+/// The state that the other threads share with [`look_up`].
 #[derive(Default)]
 pub(crate) struct Lookups {
     pub are_due: Notify,

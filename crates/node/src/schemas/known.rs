@@ -31,7 +31,7 @@ const QUEUED_OF_TOPIC_MAX: usize = 32;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Since(u64);
 
-/// What a request learns about one id.
+/// The result of a request's check of one id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     Registered,
