@@ -95,7 +95,7 @@ fn unusable(
         return Some(format!(
             "Apache Kafka wrote this directory, and Headwater does not run on it. Nothing in it was \
              changed. Give log.dirs another directory, start the broker once and stop it; then \
-             `headwater log adopt {} --data FOLDER --execute` copies the topics",
+             `headwater log adopt {} --data DIR --execute` copies the topics",
             shell_word(&folder.folder)
         ));
     }

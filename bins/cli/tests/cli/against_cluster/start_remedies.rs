@@ -147,6 +147,6 @@ async fn the_folder_of_apache_kafka_is_adopted_as_advised() {
     std::fs::rename(source.join("t-0"), kafka.join("t-0")).unwrap();
     let refusal = start(&kafka).await.unwrap_err().to_string();
     start(&new).await.unwrap().shutdown().await.unwrap();
-    follow(&refusal.replace("FOLDER", new.to_str().unwrap()), "");
+    follow(&refusal.replace("--data DIR", &format!("--data {}", new.display())), "");
     assert!(new.join("t-0").exists());
 }
