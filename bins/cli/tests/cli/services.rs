@@ -194,6 +194,9 @@ async fn one_profile_operates_and_judges_all_services() {
     desk.ok("acl add User:monitor describe cluster", "");
     desk.ok("acl add User:monitor describe,describe-configs topic *", "");
     desk.await_health("--profile monitor", 0, &["services_unchecked"]).await;
+    let said = desk.ok("cluster health --profile monitor", "");
+    let verdict = "The brokers are healthy, but the health of the services is unknown.";
+    assert_eq!(said.lines().next(), Some(verdict), "{said}");
     desk.ok("acl add User:monitor read topic connect-status", "");
     desk.ok("acl add User:monitor read topic _headwater-sql-default__catalog", "");
     desk.await_health("--profile monitor", 1, &[failed]).await;

@@ -48,7 +48,11 @@ impl Health {
 }
 
 fn table(report: &Report, out: &mut dyn Write) -> io::Result<()> {
+    let is_incomplete = report.findings.iter().any(|one| one.kind == "services_unchecked");
     match (report.before_stop, report.ok) {
+        (None, true) if is_incomplete => {
+            writeln!(out, "The brokers are healthy, but the health of the services is unknown.")?
+        }
         (None, true) => writeln!(out, "The cluster is healthy.")?,
         (None, false) => writeln!(out, "The cluster is {} healthy.", alarming("not"))?,
         (Some(node), true) => writeln!(out, "Node {node} may be stopped.")?,
