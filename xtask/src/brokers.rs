@@ -179,6 +179,15 @@ impl Broker {
         }
     }
 
+    /// The log directories of all nodes that it stands for.
+    pub fn data_directories(&self) -> Vec<PathBuf> {
+        let of_kafka = |node| self.folder.path().join(format!("data-{node}"));
+        match self.process {
+            Process::Kafka { .. } => (1..=self.pids().len()).map(of_kafka).collect(),
+            _ => vec![self.data()],
+        }
+    }
+
     /// Its process.
     pub fn pid(&self) -> Option<u32> {
         match &self.process {

@@ -71,6 +71,7 @@ const PARTS: &[(&str, &str)] = &[
     ("simulate-mutants", "cargo xtask simulate --mutants"),
     ("fuzz", "cargo xtask fuzz --seconds 600"),
     ("bench", "cargo xtask bench"),
+    ("bench-production", "cargo xtask bench --production"),
     ("bench-power-cut", "cargo xtask bench --nodes 3 --power-cut 10"),
     ("bench-coordinator", "cargo xtask bench --nodes 3 --coordinator-kills 100"),
     (REPEATED, ".ci/run --all"),

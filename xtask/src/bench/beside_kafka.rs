@@ -1,6 +1,6 @@
 //! Runs ours beside Apache Kafka under `xtask/tools/side-by-side`.
 
-use super::figures::{self, Figures, KAFKA, OURS, REPLICATED, SLOW_DISK};
+use super::figures::{self, BASELINE, Figures, KAFKA, OURS, REPLICATED, SLOW_DISK};
 use super::page::Section;
 use super::wire;
 use crate::brokers::{self, Broker, Kind, Setting};
@@ -40,6 +40,8 @@ const STARTS: usize = 9;
 /// The settings of a comparison.
 pub struct Run {
     pub binary: PathBuf,
+    /// An earlier release, which takes part in each pair.
+    pub baseline: Option<PathBuf>,
     pub port: u16,
     pub cells: Option<String>,
     pub pairs: u32,
@@ -64,11 +66,16 @@ impl Run {
         let replicated =
             start(Kind::Headwater(self.binary.clone()), 1, &[("durability", "replicated")])?;
         let kafka = start(Kind::Kafka(brokers::suites()?.join("apache-kafka")), 2, &[])?;
+        let start_baseline = |binary: Option<PathBuf>| {
+            binary.map_or(Ok(Vec::new()), |binary| start(Kind::Headwater(binary), 3, &[]))
+        };
+        let baseline = start_baseline(self.baseline.clone())?;
         let memory = |field| [&ours, &kafka].map(|cluster| cluster.first()?.memory_mb(field));
         let idle = memory("VmRSS");
 
         let all = if nodes == 1 { CELLS_OF_ONE_NODE } else { CELLS_OF_A_CLUSTER };
-        let brokers = [(OURS, &ours[..]), (REPLICATED, &replicated), (KAFKA, &kafka)];
+        let brokers =
+            [(OURS, &ours[..]), (REPLICATED, &replicated), (BASELINE, &baseline), (KAFKA, &kafka)];
         // Each node of a cluster stores all the data.
         let scale = self.scale / f64::from(nodes).sqrt();
         // Each node of Kafka compiles its own code, and they share the cores.
@@ -78,19 +85,28 @@ impl Run {
         sections.extend(start_ms.map(|ms| figures::footprint(idle, memory("VmHWM"), ms)));
         stop(replicated)?;
 
-        let fast = self.compare(&[(OURS, &ours), (KAFKA, &kafka)], FLIGHT_CELLS, scale, 0)?;
+        let brokers = [(OURS, &ours[..]), (BASELINE, &baseline), (KAFKA, &kafka)];
+        let fast = self.compare(&brokers, FLIGHT_CELLS, scale, 0)?;
         let bare = bare_loop()?;
         stop(ours)?;
-        let folder = tempfile::tempdir()?;
-        let slowed = brokers::under(&SLOW_SYNCS, &self.binary, folder.path())?;
+        stop(baseline)?;
+        let (own, other) = (tempfile::tempdir()?, tempfile::tempdir()?);
+        let slowed = brokers::under(&SLOW_SYNCS, &self.binary, own.path())?;
         let slowed = start(Kind::Headwater(slowed), 0, &[])?;
-        let slow = self.compare(&[(SLOW_DISK, &slowed)], FLIGHT_CELLS, scale * SLOW_SCALE, 0)?;
+        let script = self.baseline.as_ref().map(|it| brokers::under(&SLOW_SYNCS, it, other.path()));
+        let baseline = start_baseline(script.transpose()?)?;
+        let brokers = [(SLOW_DISK, &slowed[..]), (BASELINE, &baseline)];
+        let slow = self.compare(&brokers, FLIGHT_CELLS, scale * SLOW_SCALE, 0)?;
         stop(slowed)?;
+        stop(baseline)?;
+        if self.baseline.is_some() {
+            println!("\n{}", figures::baseline(nodes, [&cpu, &fast, &slow]));
+        }
         sections.push(figures::flight(nodes, (&fast, bare), (&slow, slow_bare_loop()?)));
         Ok(sections)
     }
 
-    /// Runs cells on clusters, of which the last is the peer.
+    /// Runs cells on clusters, of which the last is the peer. A cluster without nodes is left out.
     fn compare(
         &self,
         clusters: &[(&str, &[Broker])],
@@ -100,7 +116,7 @@ impl Run {
     ) -> Result<Figures> {
         let json = tempfile::NamedTempFile::new()?;
         let mut command = Command::new(brokers::suites()?.join("side-by-side"));
-        for (name, cluster) in clusters {
+        for (name, cluster) in clusters.iter().filter(|(_, cluster)| !cluster.is_empty()) {
             let pids: Vec<_> =
                 cluster.iter().flat_map(Broker::pids).map(|pid| pid.to_string()).collect();
             let bootstrap = cluster.first().context("a running broker")?.bootstrap();
@@ -132,7 +148,8 @@ impl Run {
     }
 }
 
-fn stop(cluster: Vec<Broker>) -> Result<()> {
+/// Stops all nodes, and fails if one does not stop cleanly.
+pub fn stop(cluster: Vec<Broker>) -> Result<()> {
     for broker in cluster {
         if let Some(complaint) = broker.stop()?.complaint {
             bail!(complaint);

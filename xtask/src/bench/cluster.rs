@@ -44,7 +44,7 @@ pub fn idle(binary: &Path, cli: &Path, port: u16, nodes: u16) -> Result<()> {
 }
 
 /// The processor time of a process, in hundredths of a second.
-fn cpu_ticks(pid: u32) -> Result<f64> {
+pub fn cpu_ticks(pid: u32) -> Result<f64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat"))?;
     let (_, fields) = stat.rsplit_once(')').context("the name of the process")?;
     fields.split_whitespace().skip(11).take(2).map(|ticks| Ok(ticks.parse::<f64>()?)).sum()

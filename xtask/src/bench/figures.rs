@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 pub const OURS: &str = "ours";
 pub const REPLICATED: &str = "replicated";
 pub const SLOW_DISK: &str = "slow-disk";
+pub const BASELINE: &str = "baseline";
 pub const KAFKA: &str = "kafka";
 
 /// The cells of a comparison, in their order.
@@ -53,7 +54,11 @@ impl Cell {
 
     /// A broker's figure over Kafka's, pair by pair.
     fn ratios(&self, broker: &str) -> Vec<f64> {
-        self.of(broker).iter().zip(self.of(KAFKA)).map(|(ours, kafka)| ours / kafka).collect()
+        self.ratios_over(broker, KAFKA)
+    }
+
+    fn ratios_over(&self, broker: &str, peer: &str) -> Vec<f64> {
+        self.of(broker).iter().zip(self.of(peer)).map(|(own, other)| own / other).collect()
     }
 }
 
@@ -72,7 +77,7 @@ fn spread(ratios: &[f64]) -> String {
 }
 
 /// Keeps two digits, because the third is noise.
-fn rounded(figure: f64) -> String {
+pub fn rounded(figure: f64) -> String {
     let step = 10_f64.powf(figure.log10().floor() - 1.0);
     let decimals = (-step.log10()).round().max(0.0) as usize;
     let text = format!("{:.decimals$}", (figure / step).round() * step);
@@ -83,7 +88,10 @@ fn rounded(figure: f64) -> String {
 }
 
 /// A table whose first column holds words, and the others numbers.
-fn table<const N: usize>(head: [&str; N], rows: impl IntoIterator<Item = [String; N]>) -> String {
+pub fn table<const N: usize>(
+    head: [&str; N],
+    rows: impl IntoIterator<Item = [String; N]>,
+) -> String {
     let rule = format!("| --- |{}\n", " ---: |".repeat(N - 1));
     let rows: String = rows.into_iter().map(|row| format!("| {} |\n", row.join(" | "))).collect();
     format!("| {} |\n{rule}{rows}", head.join(" | "))
@@ -109,7 +117,7 @@ pub fn cpu(nodes: u16, Figures(cells): &Figures) -> Section {
         series: ["default: syncs each write", "durability=replicated: Kafka's promise"],
         groups: cells.iter().map(|cell| (cell.name.clone(), bars(cell))).collect(),
     };
-    Section { name: format!("cpu-{nodes}"), table: table(head, rows), plot: Some(plot) }
+    Section { name: format!("cpu-{nodes}"), table: table(head, rows), plot: Some(plot.draw()) }
 }
 
 /// The records a second of one producer, on this disk and on a slow one. Each comes with its bare loop.
@@ -135,7 +143,20 @@ pub fn flight(nodes: u16, fast: (&Figures, f64), slow: (&Figures, f64)) -> Secti
         series: ["this disk", "syncs 2 ms longer"],
         groups,
     };
-    Section { name: format!("flight-{nodes}"), table: table(head, rows), plot: Some(plot) }
+    Section { name: format!("flight-{nodes}"), table: table(head, rows), plot: Some(plot.draw()) }
+}
+
+/// Ours beside an earlier release, on this disk and on the slow one.
+pub fn baseline(nodes: u16, [cpu, fast, slow]: [&Figures; 3]) -> String {
+    let parts = [(cpu, OURS, ""), (fast, OURS, ""), (slow, SLOW_DISK, ", syncs 2 ms longer")];
+    let rows = parts.into_iter().flat_map(|(Figures(cells), broker, disk)| {
+        cells.iter().map(move |cell| {
+            let [earlier, ours] = [BASELINE, broker].map(|one| rounded(median(cell.of(one))));
+            let ratio = spread(&cell.ratios_over(broker, BASELINE));
+            [format!("{}{disk}", cell.name), cell.unit.clone(), earlier, ours, ratio]
+        })
+    });
+    table([&on(nodes), "unit", "baseline", "ours", "ours / baseline"], rows)
 }
 
 /// The memory of ours and of Kafka, and the time of our start.
@@ -166,7 +187,12 @@ mod tests {
 
     #[test]
     fn ratios_are_those_of_pairs() {
-        let runs = [(OURS, [1, 3, 2]), (REPLICATED, [1, 1, 1]), (KAFKA, [10, 4, 4])];
+        let runs = [
+            (OURS, [1, 3, 2]),
+            (REPLICATED, [1, 1, 1]),
+            (BASELINE, [2, 4, 8]),
+            (KAFKA, [10, 4, 4]),
+        ];
         let lines = runs.iter().flat_map(|(broker, costs)| {
             costs.map(|cost| {
                 format!(r#"{{"cell":"c","what":"w","unit":"u","broker":"{broker}","cost":{cost}}}"#)
@@ -175,5 +201,7 @@ mod tests {
         let figures = Figures::parse(&lines.collect::<Vec<_>>().join("\n")).unwrap();
         let row = "| c: w | u | 4.0 | 2.0 | 0.50 (0.10 to 0.75) | 1.0 | 0.25 (0.10 to 0.25) |";
         assert_eq!(cpu(1, &figures).table.lines().nth(2), Some(row));
+        let (none, row) = (Figures(Vec::new()), "| c | u | 4.0 | 2.0 | 0.50 (0.25 to 0.75) |");
+        assert_eq!(baseline(1, [&figures, &none, &none]).lines().nth(2), Some(row));
     }
 }

@@ -13,12 +13,15 @@ pub mod instructions;
 mod page;
 mod plot;
 mod power_cut;
+mod production;
 mod wire;
 
 use crate::arguments::Arguments;
-use crate::brokers;
+use crate::brokers::{self, Kind};
 use anyhow::{Result, ensure};
 use beside_kafka::Run;
+use figures::{BASELINE, KAFKA, OURS};
+use page::Section;
 use std::path::Path;
 
 const HELP: &str = "\
@@ -30,6 +33,12 @@ cargo xtask bench [OPTIONS]
   --pairs N       pairs a cell (default 3)
   --scale F       multiplies the amount of data (default 0.5)
   --warm S        seconds of load on Apache Kafka before measuring, for each node (default 60)
+  --baseline PATH also measures this earlier broker, and prints ours beside it
+  --production    instead: the latency of 200 producers, 1,000 partitions and their consumers on three nodes
+    --rate A,B    MB a second, one load for each (default 5,12,25,50)
+    --seconds S   the measured time of each load (default 30)
+    --batch N     records of 1,000 bytes in each request (default 16)
+    --only NAME   only `ours`, `baseline` or `kafka`
   --idle          only ours: what 10,000 idle partitions cost each node
   --power-cut GB  only ours: how soon nodes with so much data each serve after all were killed
   --coordinator-kills N
@@ -72,6 +81,23 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
         Some(path) => Path::new(&path).canonicalize()?,
         None => brokers::built("headwater-broker")?,
     };
+    let baseline = arguments.value("--baseline")?.map(std::fs::canonicalize).transpose()?;
+    if arguments.flag("--production") {
+        let kinds = [
+            Some((OURS, Kind::Headwater(binary))),
+            baseline.map(|binary| (BASELINE, Kind::Headwater(binary))),
+            Some((KAFKA, Kind::Kafka(brokers::suites()?.join("apache-kafka")))),
+        ];
+        let only = arguments.value("--only")?;
+        let is_chosen = |name| only.as_deref().is_none_or(|only| only == name);
+        let kinds: Vec<_> =
+            kinds.into_iter().flatten().filter(|(name, _)| is_chosen(*name)).collect();
+        ensure!(!kinds.is_empty(), "--only takes `ours`, `kafka`, or `baseline` with --baseline");
+        ensure!(!writes || only.is_none(), "--write needs all brokers");
+        let run = production::Run::parse(arguments, port, warm)?;
+        arguments.finish()?;
+        return show(&run.measure(&kinds)?, writes);
+    }
     let chosen: Option<u16> = arguments.value("--nodes")?.map(|nodes| nodes.parse()).transpose()?;
     let nodes = chosen.unwrap_or(1);
     let (is_idle, cli) = (arguments.flag("--idle"), arguments.value("--cli")?);
@@ -88,14 +114,16 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     if let Some(kills) = kills {
         return coordinator_kills::measure(&binary, &cli()?, port, nodes, kills);
     }
-    let run = Run { binary, port, cells, pairs, scale, warm };
+    let run = Run { binary, baseline, port, cells, pairs, scale, warm };
     for nodes in chosen.map_or(vec![1, 3], |nodes| vec![nodes]) {
         for section in run.measure(nodes)? {
-            println!("\n{}", section.table);
-            if writes {
-                page::write(&section)?;
-            }
+            show(&section, writes)?;
         }
     }
     Ok(())
+}
+
+fn show(section: &Section, writes: bool) -> Result<()> {
+    println!("\n{}", section.table);
+    if writes { page::write(section) } else { Ok(()) }
 }

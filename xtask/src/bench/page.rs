@@ -1,6 +1,6 @@
 //! Puts tables and plots into `docs/reference/performance.md`, each between the two comments that have its name.
 
-use super::plot::Plot;
+use super::plot::Picture;
 use crate::commands;
 use anyhow::{Context, Result};
 
@@ -8,7 +8,7 @@ use anyhow::{Context, Result};
 pub struct Section {
     pub name: String,
     pub table: String,
-    pub plot: Option<Plot>,
+    pub plot: Option<Picture>,
 }
 
 /// Replaces a section of the page, and its plot.
@@ -17,11 +17,11 @@ pub fn write(Section { name, table, plot }: &Section) -> Result<()> {
     let path = docs.join("performance.md");
     let picture = plot.as_ref().map(|plot| format!("![{}](plots/{name}.svg)\n\n", plot.title));
     let content = format!("{}{table}", picture.unwrap_or_default());
-    let page = replaced(&std::fs::read_to_string(&path)?, name, &content)?;
     if let Some(plot) = plot {
         std::fs::create_dir_all(docs.join("plots"))?;
-        std::fs::write(docs.join(format!("plots/{name}.svg")), plot.svg())?;
+        std::fs::write(docs.join(format!("plots/{name}.svg")), &plot.svg)?;
     }
+    let page = replaced(&std::fs::read_to_string(&path)?, name, &content)?;
     Ok(std::fs::write(path, page)?)
 }
 

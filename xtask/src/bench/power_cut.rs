@@ -72,7 +72,7 @@ fn kill_at_size(cluster: Vec<Broker>, data: &Path, bytes: u64, writer: &mut Chil
 }
 
 /// Removes a folder's files from the page cache. The kernel drops only pages that are on the disk.
-fn evict(folder: &Path) -> Result<()> {
+pub fn evict(folder: &Path) -> Result<()> {
     for path in files(folder)? {
         let file = File::open(path)?;
         file.sync_all()?;

@@ -99,6 +99,11 @@ fn call(stream: &mut TcpStream, (key, version): (i16, i16), body: &[u8]) -> Resu
 
 /// A batch of format 2, whose records have no keys and no headers.
 pub fn batch(records: u16, value_bytes: u16) -> Vec<u8> {
+    keyed_batch(records, None, value_bytes)
+}
+
+/// The same with one key for all records.
+pub fn keyed_batch(records: u16, key: Option<&[u8]>, value_bytes: u16) -> Vec<u8> {
     let mut checked = Vec::new();
     checked.extend(0_i16.to_be_bytes()); // attributes
     checked.extend((i32::from(records) - 1).to_be_bytes()); // last offset delta
@@ -111,7 +116,13 @@ pub fn batch(records: u16, value_bytes: u16) -> Vec<u8> {
     for offset in 0..records {
         let mut record = vec![0, 0]; // attributes, timestamp delta
         zigzag(&mut record, offset.into());
-        record.push(1); // no key
+        match key {
+            Some(key) => {
+                zigzag(&mut record, key.len());
+                record.extend(key);
+            }
+            None => record.push(1),
+        }
         zigzag(&mut record, value_bytes.into());
         record.resize(record.len() + usize::from(value_bytes), b'x');
         record.push(0); // no headers
@@ -124,7 +135,7 @@ pub fn batch(records: u16, value_bytes: u16) -> Vec<u8> {
     batch.extend(u32::try_from(rest).unwrap_or(0).to_be_bytes());
     batch.extend((-1_i32).to_be_bytes()); // leader epoch
     batch.push(2);
-    batch.extend(crc32c(&checked).to_be_bytes());
+    batch.extend(crc_fast::crc32_iscsi(&checked).to_be_bytes());
     batch.extend(checked);
     batch
 }
@@ -143,23 +154,9 @@ fn text(out: &mut Vec<u8>, text: &str) {
     out.extend(text.as_bytes());
 }
 
-/// Bit by bit: it is used on a few batches.
-fn crc32c(bytes: &[u8]) -> u32 {
-    !bytes.iter().fold(u32::MAX, |crc, byte| {
-        (0..8).fold(crc ^ u32::from(*byte), |crc, _| {
-            if crc & 1 == 1 { (crc >> 1) ^ 0x82F6_3B78 } else { crc >> 1 }
-        })
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn the_checksum_is_castagnolis() {
-        assert_eq!(crc32c(b"123456789"), 0xE306_9283);
-    }
 
     #[test]
     fn the_batch_states_its_own_length() {
