@@ -10,9 +10,9 @@ use std::ops::Range;
 use std::sync::Arc;
 
 /// What the memory of a read or write, its length and its place in the file are multiples of, in bytes.
-const BLOCK_BYTES: usize = 4096;
+pub(super) const BLOCK_BYTES: usize = 4096;
 /// Written at once. Twice as much would save little, and be longer in others' way.
-const PIECE_BYTES: usize = 1 << 20;
+pub(super) const PIECE_BYTES: usize = 1 << 20;
 
 /// A file that is being read. What was not taken of one piece stands in front of the next.
 #[derive(Debug)]

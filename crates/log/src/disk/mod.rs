@@ -6,6 +6,7 @@
 //! start, stop and recovery, or submitted with a token, in which case a [`Completion`] comes to the
 //! sink that the disk was made with. Every error names the path it is about.
 
+mod blocks;
 mod bulk;
 mod courtesy;
 mod locks;
@@ -14,6 +15,7 @@ mod queue;
 mod real;
 mod slice;
 
+pub(crate) use blocks::BlockAppender;
 pub(crate) use bulk::{BulkReader, BulkWriter};
 pub(crate) use courtesy::Pace;
 pub use memory::{

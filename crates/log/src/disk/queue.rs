@@ -1,15 +1,15 @@
 //! The tasks that wait for a disk's threads.
 //!
-//! A task wakes one thread. A channel whose receiver the threads share would wake a second one to take over the lock.
+//! A task wakes one thread: the one that has worked last, whose memory is still in the processor's caches.
 
 use super::{DiskTask, QueueFull};
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 /// Tasks with their tokens, oldest first.
 pub(super) struct TaskQueue {
     state: Mutex<State>,
-    changed: Condvar,
     tasks_max: usize,
 }
 
@@ -18,13 +18,15 @@ struct State {
     tasks: VecDeque<(u64, DiskTask)>,
     /// Threads that wait for a task.
     idle: usize,
+    /// Those of them that nobody has woken yet, the latest last.
+    sleeping: Vec<Arc<Condvar>>,
     is_closed: bool,
 }
 
 impl TaskQueue {
     /// `tasks_max` tasks may wait while all threads are busy.
     pub fn new(tasks_max: usize) -> Self {
-        Self { state: Mutex::default(), changed: Condvar::new(), tasks_max }
+        Self { state: Mutex::default(), tasks_max }
     }
 
     pub fn push(&self, token: u64, task: DiskTask) -> Result<(), QueueFull> {
@@ -33,8 +35,11 @@ impl TaskQueue {
             return Err(QueueFull(task));
         }
         state.tasks.push_back((token, task));
+        let sleeping = state.sleeping.pop();
         drop(state);
-        self.changed.notify_one();
+        if let Some(thread) = sleeping {
+            thread.notify_one();
+        }
         Ok(())
     }
 
@@ -42,14 +47,21 @@ impl TaskQueue {
     pub fn pop(&self) -> Option<(u64, DiskTask)> {
         let mut state = self.state.lock();
         state.idle += 1;
-        self.changed.wait_while(&mut state, |state| state.tasks.is_empty() && !state.is_closed);
+        while state.tasks.is_empty() && !state.is_closed {
+            let woken = Arc::new(Condvar::new());
+            state.sleeping.push(Arc::clone(&woken));
+            woken.wait(&mut state);
+        }
         state.idle -= 1;
         state.tasks.pop_front()
     }
 
     pub fn close(&self) {
-        self.state.lock().is_closed = true;
-        self.changed.notify_all();
+        let mut state = self.state.lock();
+        state.is_closed = true;
+        for thread in state.sleeping.drain(..) {
+            thread.notify_one();
+        }
     }
 }
 

@@ -443,6 +443,15 @@ impl RealFile {
         }
     }
 
+    /// Runs a call that waits for the device, so that [`Disk::oldest_sync`] shows it if it hangs.
+    fn watched<T>(&self, call: impl FnOnce() -> T) -> T {
+        let number = self.common.syncs_begun.fetch_add(1, Ordering::Relaxed);
+        self.common.syncing.lock().insert(number, self.path.clone());
+        let outcome = call();
+        self.common.syncing.lock().remove(&number);
+        outcome
+    }
+
     fn error(&self, operation: &'static str, cause: impl Into<io::Error>) -> DiskError {
         DiskError::new(operation, &self.path, cause)
     }
@@ -498,8 +507,8 @@ impl DiskFile for RealFile {
     }
 
     fn write_blocks(&self, blocks: &[u8], position: u64) -> Result<(), DiskError> {
-        let written =
-            platform::directly(&self.file, |file| rustix::io::pwrite(file, blocks, position));
+        let write = |file: &File| rustix::io::pwrite(file, blocks, position);
+        let written = self.watched(|| platform::directly(&self.file, write));
         let rest = blocks.get(written..).unwrap_or_default();
         self.write_at(&[rest], position.saturating_add(written as u64))
     }
@@ -520,10 +529,7 @@ impl DiskFile for RealFile {
         if let Some(failure) = &*failure {
             return Err(failure.clone());
         }
-        let number = self.common.syncs_begun.fetch_add(1, Ordering::Relaxed);
-        self.common.syncing.lock().insert(number, self.path.clone());
-        let synced = self.syncs.note(|| platform::sync(&self.file));
-        self.common.syncing.lock().remove(&number);
+        let synced = self.watched(|| self.syncs.note(|| platform::sync(&self.file)));
         synced.map_err(|error| failure.insert(self.error("sync", error)).clone())
     }
 

@@ -110,9 +110,7 @@ impl Commit {
         let alone_max = JOURNALED_ALONE_BYTES_MAX.min(file_bytes / JOURNALED_ALONE_SETS_MIN);
         let mut room = file_bytes / 2;
         self.plans.iter().partition(|plan| {
-            let extents = plan.journalable.as_deref().and_then(|of| of.extents.as_ref());
-            let Some(extents) = extents else { return false };
-            let bytes: usize = extents.iter().map(|extent| extent.bytes).sum();
+            let Some(bytes) = plan.journaled_bytes() else { return false };
             let is_cheaper = syncs > 1 || (1..=alone_max).contains(&bytes);
             let journal = self.choice == Choice::Cheapest && is_cheaper && bytes <= room;
             if journal {

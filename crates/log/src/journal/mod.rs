@@ -22,6 +22,7 @@ mod halves;
 mod idle;
 mod replay;
 mod unsynced;
+mod write;
 
 pub use commit::{Commit, Reclaim};
 pub(crate) use frame::Fact;
@@ -29,10 +30,10 @@ pub use replay::ReplaySummary;
 pub(crate) use replay::{Replay, SYNCS_FEW, sync_file_system};
 pub(crate) use unsynced::{Journalable, Unsynced};
 
-use crate::disk::{Disk, DiskError, DiskFile, DiskTask, NO_TOKEN, OpenMode};
+use crate::disk::{BlockAppender, Disk, DiskError, DiskFile, DiskTask, NO_TOKEN, OpenMode};
 use crate::log::LogIdentity;
 use bytes::Bytes;
-use frame::{HEADER_BYTES, MARK_BYTES, frame_bytes, header, mark, put_frame};
+use frame::{HEADER_BYTES, MARK_BYTES, frame_bytes, header, put_frame};
 use halves::{Half, Halves};
 use headwater_types::{EndOffset, PartitionIndex, TopicId, buggify};
 use parking_lot::Mutex;
@@ -47,19 +48,13 @@ use std::sync::{Arc, OnceLock};
 /// sync of its own.
 pub(crate) const JOURNALED_BYTES_MAX: usize = 256 * 1024;
 /// The same where the log's own file would take only one sync too. That file grows, so its sync also writes metadata.
-const JOURNALED_ALONE_BYTES_MAX: usize = 64 * 1024;
+const JOURNALED_ALONE_BYTES_MAX: usize = 128 * 1024;
 /// So many such sets must fit into a file, because each change of the file costs syncs.
 const JOURNALED_ALONE_SETS_MIN: usize = 128;
 /// Bytes of a file: see [`FolderOptions`](crate::FolderOptions).
 pub(crate) const FILE_BYTES_DEFAULT: u64 = 32 << 20;
 /// A file takes at least one journaled set.
 const FILE_BYTES_MIN: u64 = 16 * 1024;
-/// Space is asked for in such steps, so that a file lies in few pieces.
-const RESERVED_BYTES: u64 = 4 << 20;
-/// A file that grows gets as many zeros ahead of its frames as it has bytes, within these bounds. Most syncs then find its
-/// length and its blocks unchanged.
-const ZEROS_BYTES_MIN: u64 = 64 * 1024;
-const ZEROS_BYTES_MAX: u64 = 1 << 20;
 /// Files that one journal file vouches for before the other is begun where handles are scarce: each
 /// keeps one.
 const FILES_FEW: usize = 256;
@@ -131,6 +126,7 @@ struct Writer {
     zeroed: u64,
     /// Whether the last write was synced. The next one then begins with a mark.
     is_synced: bool,
+    blocks: BlockAppender,
 }
 
 /// What the files vouch for.
@@ -560,6 +556,7 @@ impl Journal {
         writer.position = 0;
         writer.reserved = 0;
         writer.zeroed = 0;
+        writer.blocks.forget();
         Ok(())
     }
 
@@ -625,60 +622,6 @@ impl Journal {
         for (entry, _) in entries {
             note_known(&mut books.known, entry.identity, entry.fact);
         }
-    }
-
-    fn write_frames(
-        &self,
-        writer: &mut Writer,
-        opening: Vec<u8>,
-        entries: &[(Entry<'_>, Vouch<'_>)],
-        sync: Sync,
-    ) -> Result<(), DiskError> {
-        let file = self.open_one(writer, writer.current)?;
-        let began = !opening.is_empty();
-        let is_marked = writer.is_synced && !began;
-        let mut heads = if is_marked { mark(writer.seed, writer.position) } else { opening };
-        let mut ends = Vec::with_capacity(entries.len());
-        for (entry, _) in entries {
-            put_frame(&mut heads, writer.seed, entry.identity, entry.fact, entry.data);
-            ends.push(heads.len());
-        }
-        let mut pieces: Vec<&[u8]> = Vec::with_capacity(ends.len() * 2);
-        let mut rest = heads.as_slice();
-        let mut taken = 0;
-        for (end, (entry, _)) in ends.into_iter().zip(entries) {
-            let (head, behind) = rest.split_at_checked(end - taken).unwrap_or((rest, &[]));
-            pieces.push(head);
-            pieces.extend(entry.data.iter().map(|piece| piece.as_ref()));
-            rest = behind;
-            taken = end;
-        }
-        pieces.push(rest);
-        let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
-        let end = writer.position.saturating_add(bytes as u64);
-        if end > writer.reserved {
-            // It is only for speed: a journal also grows without.
-            writer.reserved = end.next_multiple_of(RESERVED_BYTES).min(self.file_bytes).max(end);
-            let _ = file.reserve(writer.reserved);
-        }
-        if let Err(error) = file.write_at(&pieces, writer.position) {
-            if began {
-                // It may lack its header: nothing is to come behind that.
-                writer.position = self.file_bytes;
-            }
-            return Err(error);
-        }
-        if end > writer.zeroed && entries.iter().any(|(entry, _)| !entry.data.is_empty()) {
-            let ahead = end.clamp(ZEROS_BYTES_MIN, ZEROS_BYTES_MAX);
-            writer.zeroed = end.saturating_add(ahead).min(self.file_bytes);
-            file.write_zeros(end, writer.zeroed);
-        }
-        if sync == Sync::Now {
-            file.sync()?;
-        }
-        writer.position = end;
-        writer.is_synced = sync == Sync::Now;
-        Ok(())
     }
 
     /// What a file begins with: its header and what is known of all logs.
@@ -781,20 +724,5 @@ impl Retained {
 impl Drop for Retained {
     fn drop(&mut self) {
         self.of.fetch_sub(self.bytes, Ordering::Relaxed);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::disk::MemoryDisk;
-
-    #[test]
-    fn frames_without_a_file_are_an_error() {
-        let journal = Journal::new(Arc::new(MemoryDisk::new()), Path::new("/data"), 0, 0);
-        let mut writer = Writer { generation: 1, ..Writer::default() };
-        let written = journal.write_frames(&mut writer, vec![0; 8], &[], Sync::Now);
-        assert!(written.unwrap_err().to_string().contains("has not opened it"));
-        assert_eq!(writer.position, 0);
     }
 }

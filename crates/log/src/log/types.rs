@@ -180,6 +180,12 @@ impl SyncPlan {
         self.end
     }
 
+    /// Its bytes of records, if they are few enough for the journal.
+    #[doc(hidden)]
+    pub fn journaled_bytes(&self) -> Option<usize> {
+        Some(self.journalable.as_ref()?.extents.as_ref()?.iter().map(|extent| extent.bytes).sum())
+    }
+
     /// Syncs that it takes in the log's own files.
     pub(crate) fn syncs_count(&self) -> usize {
         self.files.len() + self.folders.len()

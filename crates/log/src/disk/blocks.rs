@@ -1,0 +1,107 @@
+//! Appends to a file in whole blocks, so that a write needs no read and can bypass the page cache.
+//!
+//! A buffered write into part of a block first reads that block, unless it is cached. The journal's files are overwritten
+//! long after their last use, so on a broker that is short of memory each commit would wait for such a read.
+
+use super::bulk::{BLOCK_BYTES, PIECE_BYTES};
+use super::{DiskError, DiskFile};
+
+/// Keeps the last, incomplete block of a file, and writes it again with the next bytes.
+#[derive(Debug, Default)]
+pub(crate) struct BlockAppender {
+    /// Holds that block from `aligned` on. It never grows beyond its first capacity, so it stays aligned.
+    memory: Vec<u8>,
+    aligned: usize,
+    /// Where the last append ended, if it succeeded.
+    end: Option<u64>,
+}
+
+impl BlockAppender {
+    /// The file was changed in another way, or the next append goes to another file.
+    pub fn forget(&mut self) {
+        self.end = None;
+    }
+
+    /// Writes `pieces` at `position`, and zeros up to the end of their last block. With `is_direct` they bypass the
+    /// page cache where the file system allows it. Nothing is synced.
+    pub fn append(
+        &mut self,
+        file: &dyn DiskFile,
+        pieces: &[&[u8]],
+        position: u64,
+        is_direct: bool,
+    ) -> Result<(), DiskError> {
+        let front = (position % BLOCK_BYTES as u64) as usize;
+        let mut at = position - front as u64;
+        if self.end.take() != Some(position) {
+            self.load(file, at, front)?;
+        }
+        let write = |blocks: &[u8], at| match is_direct {
+            true => file.write_blocks(blocks, at),
+            false => file.write_at(&[blocks], at),
+        };
+        let full = self.aligned + PIECE_BYTES;
+        for mut piece in pieces.iter().copied() {
+            while !piece.is_empty() {
+                let (now, later) = piece.split_at(piece.len().min(full - self.memory.len()));
+                self.memory.extend_from_slice(now);
+                piece = later;
+                if self.memory.len() == full {
+                    write(self.held(), at)?;
+                    at += PIECE_BYTES as u64;
+                    self.memory.truncate(self.aligned);
+                }
+            }
+        }
+        let bytes = self.held().len();
+        self.memory.resize(self.aligned + bytes.next_multiple_of(BLOCK_BYTES), 0);
+        write(self.held(), at)?;
+        self.memory.truncate(self.aligned + bytes);
+        self.memory.drain(self.aligned..self.aligned + bytes - bytes % BLOCK_BYTES);
+        self.end = Some(at + bytes as u64);
+        Ok(())
+    }
+
+    /// Reads the first bytes of a block.
+    fn load(&mut self, file: &dyn DiskFile, block: u64, bytes: usize) -> Result<(), DiskError> {
+        self.memory.clear();
+        self.memory.reserve_exact(PIECE_BYTES + BLOCK_BYTES);
+        self.aligned = self.memory.as_ptr().align_offset(BLOCK_BYTES);
+        self.memory.resize(self.aligned + bytes, 0);
+        file.read_at(self.memory.get_mut(self.aligned..).unwrap_or_default(), block).map(drop)
+    }
+
+    fn held(&self) -> &[u8] {
+        self.memory.get(self.aligned..).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::{Disk, DiskOptions, OpenMode, RealDisk};
+
+    #[test]
+    fn a_file_holds_the_appended_bytes_and_zeros_up_to_the_next_block() {
+        let folder = tempfile::tempdir().unwrap();
+        let (path, disk) = (folder.path().join("f"), RealDisk::start(DiskOptions::default()));
+        let file = disk.unwrap().open(&path, OpenMode::Create).unwrap();
+        let (mut appender, mut all) = (BlockAppender::default(), Vec::new());
+        let sizes = [1, 4095, 0, 4096, 100, 5000, PIECE_BYTES - 1004, 7, 2 * PIECE_BYTES + 3, 9];
+        for (round, size) in sizes.into_iter().cycle().take(3 * sizes.len()).enumerate() {
+            let bytes: Vec<u8> = (0..size).map(|at| ((at + round) % 251 + 1) as u8).collect();
+            let (first, second) = bytes.split_at(size / 3);
+            if round % 7 == 6 {
+                file.write_at(&[b"plain"], all.len() as u64).unwrap();
+                all.extend(b"plain");
+            }
+            appender
+                .append(&*file, &[first, &[], second], all.len() as u64, round % 3 > 0)
+                .unwrap();
+            all.extend(bytes);
+            let mut expected = all.clone();
+            expected.resize(all.len().next_multiple_of(BLOCK_BYTES), 0);
+            assert!(std::fs::read(&path).unwrap() == expected, "round {round}");
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! Writes frames to the journal's current file.
+
+use super::frame::{mark, put_frame};
+use super::{Entry, Journal, Sync, Vouch, Writer};
+use crate::disk::DiskError;
+use headwater_types::buggify;
+
+/// Space is asked for in such steps, so that a file lies in few pieces.
+const RESERVED_BYTES: u64 = 4 << 20;
+/// A file that grows gets as many zeros ahead of its frames as it has bytes, within these bounds. Most syncs then find its
+/// length and its blocks unchanged.
+const ZEROS_BYTES_MIN: u64 = 64 * 1024;
+const ZEROS_BYTES_MAX: u64 = 1 << 20;
+
+impl Journal {
+    /// Writes `opening`, or a mark if one is due, and then a frame for each entry.
+    pub(super) fn write_frames(
+        &self,
+        writer: &mut Writer,
+        opening: Vec<u8>,
+        entries: &[(Entry<'_>, Vouch<'_>)],
+        sync: Sync,
+    ) -> Result<(), DiskError> {
+        let file = self.open_one(writer, writer.current)?;
+        let began = !opening.is_empty();
+        let is_marked = writer.is_synced && !began;
+        let mut heads = if is_marked { mark(writer.seed, writer.position) } else { opening };
+        let mut ends = Vec::with_capacity(entries.len());
+        for (entry, _) in entries {
+            put_frame(&mut heads, writer.seed, entry.identity, entry.fact, entry.data);
+            ends.push(heads.len());
+        }
+        let mut pieces: Vec<&[u8]> = Vec::with_capacity(ends.len() * 2);
+        let mut rest = heads.as_slice();
+        let mut taken = 0;
+        for (end, (entry, _)) in ends.into_iter().zip(entries) {
+            let (head, behind) = rest.split_at_checked(end - taken).unwrap_or((rest, &[]));
+            pieces.push(head);
+            pieces.extend(entry.data.iter().map(|piece| piece.as_ref()));
+            rest = behind;
+            taken = end;
+        }
+        pieces.push(rest);
+        let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
+        let end = writer.position.saturating_add(bytes as u64);
+        if end > writer.reserved {
+            // It is only for speed: a journal also grows without.
+            writer.reserved = end.next_multiple_of(RESERVED_BYTES).min(self.file_bytes).max(end);
+            let _ = file.reserve(writer.reserved);
+        }
+        let written = if file.fd().is_some() || buggify::fires("journal: whole blocks are written")
+        {
+            // A direct write would first have to wait until the unsynced bytes in the page cache are written.
+            let is_direct = sync == Sync::Now && writer.is_synced;
+            writer.blocks.append(&*file, &pieces, writer.position, is_direct)
+        } else {
+            file.write_at(&pieces, writer.position)
+        };
+        if let Err(error) = written {
+            if began {
+                // It may lack its header: nothing is to come behind that.
+                writer.position = self.file_bytes;
+            }
+            return Err(error);
+        }
+        if end > writer.zeroed && entries.iter().any(|(entry, _)| !entry.data.is_empty()) {
+            let ahead = end.clamp(ZEROS_BYTES_MIN, ZEROS_BYTES_MAX);
+            writer.zeroed = end.saturating_add(ahead).min(self.file_bytes);
+            file.write_zeros(end, writer.zeroed);
+        }
+        if sync == Sync::Now {
+            file.sync()?;
+        }
+        writer.position = end;
+        writer.is_synced = sync == Sync::Now;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::disk::MemoryDisk;
+    use std::path::Path;
+    use std::sync::Arc;
+
+    #[test]
+    fn frames_without_a_file_are_an_error() {
+        let journal = Journal::new(Arc::new(MemoryDisk::new()), Path::new("/data"), 0, 0);
+        let mut writer = Writer { generation: 1, ..Writer::default() };
+        let written = journal.write_frames(&mut writer, vec![0; 8], &[], Sync::Now);
+        assert!(written.unwrap_err().to_string().contains("has not opened it"));
+        assert_eq!(writer.position, 0);
+    }
+}
