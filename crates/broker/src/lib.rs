@@ -69,6 +69,7 @@ mod audit;
 mod broker;
 mod changes;
 mod clock;
+mod commits;
 mod connection;
 mod control;
 mod dial;

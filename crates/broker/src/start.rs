@@ -20,9 +20,7 @@ use crate::schemas::{self, Lookups};
 use crate::security::Certificates;
 use crate::shared::Shared;
 use crate::trust::Trust;
-use headwater_log::{
-    Completion, Disk, DiskOptions, FolderError, FolderOptions, LogFolder, RealDisk,
-};
+use headwater_log::{Disk, DiskOptions, FolderError, FolderOptions, LogFolder, RealDisk};
 use headwater_metadata::config::{BrokerConfig, Layers, Listener, MetricsListener, ServerConfig};
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
 use headwater_node::quorum::QuorumSource;
@@ -31,7 +29,6 @@ use headwater_node::{CLEANERS_MAX, Folder, Node, NodeStart};
 use headwater_types::Uuid;
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 use std::sync::{Arc, OnceLock, Weak};
@@ -43,8 +40,8 @@ const JOBS: JobOptions = JobOptions { threads: 1, name: "headwater-job", queued_
 /// none of them may run on a worker.
 const OPENING: JobOptions =
     JobOptions { threads: 4, name: "headwater-open", queued_max: usize::MAX };
-/// Threads for the disk's submitted operations.
-const DISK_THREADS: usize = 3;
+/// Threads for the disk's submitted operations, besides one for the commits of each log directory.
+const DISK_THREADS: usize = 2;
 /// For moves between folders, each of which queues one task at a time.
 const MOVING: JobOptions =
     JobOptions { threads: 1, name: "headwater-move", queued_max: usize::MAX };
@@ -168,8 +165,8 @@ pub(crate) fn prepare(
     let completes_to: Arc<OnceLock<Weak<Shared>>> = Arc::new(OnceLock::new());
     let disk: Arc<dyn Disk> = Arc::new(
         RealDisk::start(DiskOptions {
-            threads: DISK_THREADS,
-            sink: completion_sink(Arc::clone(&completes_to)),
+            threads: DISK_THREADS + server.log_dirs.len(),
+            sink: crate::commits::completion_sink(Arc::clone(&completes_to)),
             ..DiskOptions::default()
         })
         .map_err(StartError::Thread)?,
@@ -286,22 +283,6 @@ fn open_admin(
         }
         opened => opened,
     }
-}
-
-/// Completions of disk operations go straight to the node, on the disk's thread.
-fn completion_sink(to: Arc<OnceLock<Weak<Shared>>>) -> headwater_log::CompletionSink {
-    Arc::new(move |completion: Completion| {
-        if let Some(shared) = to.get().and_then(Weak::upgrade) {
-            let told = catch_unwind(AssertUnwindSafe(|| {
-                let mut out = headwater_node::Outbox::new();
-                shared.node.complete(completion, &mut out);
-                shared.deliver(&mut out);
-            }));
-            if told.is_err() {
-                shared.cannot_go_on("the end of a sync could not be told");
-            }
-        }
-    })
 }
 
 fn worker_count(server: &ServerConfig) -> usize {

@@ -1,6 +1,6 @@
 //! One log folder as the node sees it: who wrote to it and must be synced.
 //!
-//! Group commit without a delay: a sync begins when the last one has ended and somebody is dirty.
+//! Group commit: a sync begins when the last one has ended and somebody is dirty, or after a short [`CommitDelay`].
 //! While it runs, others become dirty and share the next one. A failed sync is final for the
 //! folder: the kernel may have dropped the very pages that it could not write, so a second sync
 //! would report success about data that is gone. Whoever is still dirty then is told that it will
@@ -9,15 +9,20 @@
 //! A partition whose topic is deleted may lose its folder while a sync covers it. That is no
 //! failure: the sync is done again without it.
 
+use crate::commit_delay::CommitDelay;
+use crate::node::Node;
 use crate::outbox::Outbox;
 use crate::partition::Partition;
 use headwater_log::{
-    Completion, Disk, DiskError, FolderError, LogFolder, LogIdentity, QueueFull, SyncPlan,
+    Completion, Disk, DiskError, DiskTask, FolderError, LogFolder, LogIdentity, QueueFull, SyncPlan,
 };
 use headwater_types::{DirectoryId, Uuid, buggify};
 use parking_lot::Mutex;
 use std::path::Path;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::task::Waker;
+use std::time::Duration;
 
 /// A log folder with its group commit.
 pub struct Folder {
@@ -30,15 +35,20 @@ pub struct Folder {
     /// The first write or sync that failed.
     failure: OnceLock<DiskError>,
     sync: Mutex<SyncState>,
+    /// Appends that wait for the next sync.
+    pending: AtomicU32,
 }
 
 #[derive(Default)]
 struct SyncState {
     dirty: Vec<Arc<Partition>>,
-    /// Whether one is under way, from the making of its plans until every partition was told its end.
+    /// Whether somebody has the turn to sync. The turn lasts from one sync to the next until no partition is dirty.
     running: bool,
     /// What the one under way covers.
     plans: Plans,
+    delay: CommitDelay,
+    /// Wakes the thread that waits for the end of a delay.
+    delayed: Option<Waker>,
 }
 
 type Plans = Vec<(Arc<Partition>, SyncPlan)>;
@@ -53,6 +63,7 @@ impl Folder {
             token,
             failure: OnceLock::new(),
             sync: Mutex::new(SyncState::default()),
+            pending: AtomicU32::new(0),
         }
     }
 
@@ -104,6 +115,11 @@ impl Folder {
         self.sync.lock().dirty.push(partition);
     }
 
+    /// Counts appends that wait for the next sync.
+    pub(crate) fn count_appends(&self, count: usize) {
+        self.pending.fetch_add(u32::try_from(count).unwrap_or(0), Ordering::Relaxed);
+    }
+
     /// Lets go of the partitions that wait for a sync: they hold the folder, and neither would ever be
     /// freed.
     pub(crate) fn forget_partitions(&self) {
@@ -113,57 +129,71 @@ impl Folder {
 
     /// Begins a sync if none is running and somebody is dirty.
     pub(crate) fn begin_sync(&self, out: &mut Outbox) {
-        // Whoever became dirty while one was running is looked for again after it.
-        while let Some(dirty) = self.take_dirty() {
-            if let Some(failure) = self.failure() {
-                for partition in dirty {
-                    partition.fail(self, failure, out);
-                }
-                self.sync.lock().running = false;
-                continue;
-            }
-            let plan = |one: Arc<Partition>| one.begin_sync(self, out).map(|plan| (one, plan));
-            let plans = dirty.into_iter().filter_map(plan).collect();
-            self.sync(plans, out);
-        }
-    }
-
-    /// Takes the list, and with it the turn to sync. From here on the others only add to the list;
-    /// plans are made without this lock, since whoever holds a partition's lock may be waiting for
-    /// it.
-    fn take_dirty(&self) -> Option<Vec<Arc<Partition>>> {
         let mut state = self.sync.lock();
-        if state.running || state.dirty.is_empty() {
-            return None;
+        if state.running {
+            let is_over = state.delay.is_over(self.pending.load(Ordering::Relaxed));
+            let delayed = state.delayed.take_if(|_| is_over);
+            drop(state);
+            delayed.into_iter().for_each(Waker::wake);
+        } else if !state.dirty.is_empty() {
+            state.running = true;
+            drop(state);
+            self.submit(out);
         }
-        state.running = true;
-        Some(std::mem::take(&mut state.dirty))
     }
 
-    /// Has the disk carry out plans; on this thread when its queue is full.
-    fn sync(&self, plans: Plans, out: &mut Outbox) {
-        if plans.is_empty() {
-            self.sync.lock().running = false;
-            return;
+    /// Has the disk run the next sync; on this thread when its queue is full. The caller has the turn.
+    fn submit(&self, out: &mut Outbox) {
+        while let Some(task) = self.next_task(out) {
+            let submitted = match buggify::fires("directory: the disk's queue is full") {
+                true => Err(QueueFull(task)),
+                false => self.disk.submit(self.token, task),
+            };
+            let Err(refused) = submitted else { return };
+            self.end_sync(self.disk.run(&refused.0), out);
+        }
+    }
+
+    /// The next sync. Without one the caller's turn ends.
+    fn next_task(&self, out: &mut Outbox) -> Option<DiskTask> {
+        let (mut plans, mut appends) = (std::mem::take(&mut self.sync.lock().plans), 0);
+        while plans.is_empty() {
+            let dirty;
+            (dirty, appends) = self.take_dirty()?;
+            match self.failure() {
+                Some(failure) => dirty.iter().for_each(|one| one.fail(self, failure, out)),
+                None => {
+                    let plan = |one: Arc<Partition>| one.begin_sync(self, out).map(|it| (one, it));
+                    plans = dirty.into_iter().filter_map(plan).collect();
+                }
+            }
         }
         let task = self.log_folder.commit_task(plans.iter().map(|(_, plan)| plan));
-        self.sync.lock().plans = plans;
-        let submitted = match buggify::fires("directory: the disk's queue is full") {
-            true => Err(QueueFull(task)),
-            false => self.disk.submit(self.token, task),
-        };
-        if let Err(refused) = submitted {
-            let result = self.disk.run(&refused.0);
-            self.end_sync(result, out);
-        }
+        let bytes = plans.iter().map(|(_, plan)| plan.journaled_bytes()).sum();
+        let mut state = self.sync.lock();
+        state.delay.begin_commit(appends, bytes);
+        state.plans = plans;
+        Some(task)
+    }
+
+    /// Takes the list and the count of its appends, or ends the turn if the list is empty. Plans are made without this
+    /// lock, since whoever holds a partition's lock may be waiting for it.
+    fn take_dirty(&self) -> Option<(Vec<Arc<Partition>>, u32)> {
+        let mut state = self.sync.lock();
+        let appends = self.pending.swap(0, Ordering::Relaxed);
+        state.delay.end_delay(appends);
+        state.delayed = None;
+        state.running = !state.dirty.is_empty();
+        state.running.then(|| (std::mem::take(&mut state.dirty), appends))
     }
 
     /// A sync has ended: partitions learn it, and the next begins if somebody is dirty.
     pub(crate) fn complete(&self, completion: Completion, out: &mut Outbox) {
         self.end_sync(completion.result, out);
-        self.begin_sync(out);
+        self.submit(out);
     }
 
+    /// Tells the partitions. Plans that must run again stay for the next sync.
     fn end_sync(&self, result: Result<(), DiskError>, out: &mut Outbox) {
         // One that failed elsewhere meanwhile may have had the kernel's only word of what is lost.
         let result = self.failure().map_or(result, |failure| Err(failure.clone()));
@@ -176,7 +206,7 @@ impl Folder {
                     partition.complete_sync(plan, Ok(()), out);
                 }
                 // No sync of a file has failed, so that a second one is as good as the first.
-                self.sync(left, out);
+                self.sync.lock().plans = left;
                 return;
             }
             plans = left;
@@ -187,10 +217,52 @@ impl Folder {
         for (partition, plan) in plans {
             partition.complete_sync(plan, result.clone(), out);
         }
-        self.sync.lock().running = false;
+    }
+
+    /// The longest delay before the next sync. `waker` ends it early.
+    fn delay(&self, took: Option<Duration>, waker: Waker) -> Option<Duration> {
+        let mut state = self.sync.lock();
+        if !state.plans.is_empty() {
+            return None;
+        }
+        let delay = state.delay.end_commit(took, self.pending.load(Ordering::Relaxed))?;
+        state.delayed = Some(waker);
+        Some(delay)
     }
 
     pub(crate) fn token(&self) -> u64 {
         self.token
+    }
+}
+
+/// [`Node::complete`] in two steps, for a shell that runs the next commit on the same thread.
+impl Node {
+    /// A commit has ended, after `took` if the shell has timed it. The shell must call [`Node::next_commit`] then: after
+    /// the time that this returns, or when `waker` is woken.
+    #[doc(hidden)]
+    pub fn end_commit(
+        &self,
+        completion: Completion,
+        took: Option<Duration>,
+        waker: Waker,
+        out: &mut Outbox,
+    ) -> Option<Duration> {
+        let folder = self.folder_with_token(completion.token)?;
+        folder.end_sync(completion.result, out);
+        self.report_changes(out);
+        folder.delay(took, waker)
+    }
+
+    /// The next commit of the log directory, if it needs one. Its result goes to [`Node::end_commit`].
+    #[doc(hidden)]
+    pub fn next_commit(&self, token: u64, out: &mut Outbox) -> Option<(Arc<dyn Disk>, DiskTask)> {
+        let folder = self.folder_with_token(token)?;
+        let task = folder.next_task(out);
+        self.report_changes(out);
+        Some((Arc::clone(&folder.disk), task?))
+    }
+
+    pub(crate) fn folder_with_token(&self, token: u64) -> Option<&Arc<Folder>> {
+        self.folders().iter().find(|folder| folder.token == token)
     }
 }

@@ -107,6 +107,7 @@ mod auto_create;
 mod call;
 mod chores;
 mod cleaning;
+mod commit_delay;
 mod connection;
 mod context;
 mod coordinators;

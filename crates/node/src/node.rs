@@ -371,7 +371,7 @@ impl Node {
 
     /// A task that was submitted to a disk has ended.
     pub fn complete(&self, completion: Completion, out: &mut Outbox) {
-        if let Some(folder) = self.folders().iter().find(|one| one.token() == completion.token) {
+        if let Some(folder) = self.folder_with_token(completion.token) {
             folder.complete(completion, out);
         }
         self.report_changes(out);

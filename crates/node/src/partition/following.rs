@@ -183,6 +183,7 @@ impl Partition {
                     }
                     serving.removed_markers.note(removed.end);
                 }
+                let batches_count = batches.len();
                 let appended = match batches.is_empty() {
                     true => Ok(()),
                     false => {
@@ -207,6 +208,7 @@ impl Partition {
                     self.report_start(out);
                 }
                 if position.syncs || wants_sync {
+                    self.folder.load().count_appends(batches_count);
                     self.list_if_dirty(serving);
                 }
                 self.note_outcome(appended, now)?;

@@ -443,6 +443,7 @@ impl Partition {
             waiters.moved(high_watermark, out);
         }
         if leader.durability() == Durability::Fsync {
+            folder.count_appends(1);
             self.list(serving);
         }
         Ok(appended)

@@ -1,0 +1,69 @@
+//! Runs the group commits of a busy log directory on one disk thread, with the delays that the node asks for.
+//!
+//! The thread that has ended a commit also runs the next one, so no other thread has to wake up in between.
+
+use crate::shared::Shared;
+use headwater_log::{Completion, CompletionSink};
+use headwater_node::{Node, Outbox};
+use parking_lot::{Condvar, Mutex};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::{Arc, OnceLock, Weak};
+use std::task::{Wake, Waker};
+use std::time::{Duration, Instant};
+
+/// Takes the completions of a broker's disk, once that broker exists.
+pub(crate) fn completion_sink(to: Arc<OnceLock<Weak<Shared>>>) -> CompletionSink {
+    Arc::new(move |completion: Completion| {
+        let Some(broker) = to.get() else { return };
+        if catch_unwind(AssertUnwindSafe(|| commit_while_dirty(broker, completion))).is_err()
+            && let Some(shared) = broker.upgrade()
+        {
+            shared.cannot_go_on("the end of a sync could not be told");
+        }
+    })
+}
+
+/// Returns when nothing is left to sync. The thread holds no reference to the broker while it waits, because that would
+/// keep the directories of a stopped broker locked.
+fn commit_while_dirty(broker: &Weak<Shared>, mut completion: Completion) -> Option<()> {
+    let (token, mut took) = (completion.token, None);
+    loop {
+        let signal = Arc::new(Signal::default());
+        let waker = Waker::from(Arc::clone(&signal));
+        if let Some(delay) = step(broker, |node, out| node.end_commit(completion, took, waker, out))
+        {
+            signal.wait(delay);
+        }
+        let (disk, task) = step(broker, |node, out| node.next_commit(token, out))?;
+        let began = Instant::now();
+        completion = Completion { token, result: disk.run(&task) };
+        took = Some(began.elapsed());
+    }
+}
+
+fn step<T>(broker: &Weak<Shared>, run: impl FnOnce(&Node, &mut Outbox) -> Option<T>) -> Option<T> {
+    let (shared, mut out) = (broker.upgrade()?, Outbox::new());
+    let outcome = run(&shared.node, &mut out);
+    shared.deliver(&mut out);
+    outcome
+}
+
+/// Ends a delay early.
+#[derive(Default)]
+struct Signal {
+    is_set: Mutex<bool>,
+    changed: Condvar,
+}
+
+impl Signal {
+    fn wait(&self, time_max: Duration) {
+        self.changed.wait_while_for(&mut self.is_set.lock(), |is_set| !*is_set, time_max);
+    }
+}
+
+impl Wake for Signal {
+    fn wake(self: Arc<Self>) {
+        *self.is_set.lock() = true;
+        self.changed.notify_one();
+    }
+}
