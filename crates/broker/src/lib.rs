@@ -37,7 +37,7 @@
 //! | a few I/O threads with bounded queues | sync, delete and measure |
 //! | open (up to 4, on demand) | open and recover logs, and read cold data ahead of fetches |
 //! | clean (up to 16, on demand; `log.cleaner.threads`) | compact logs |
-//! | move | takes turns at moves between log directories, discarded logs and the scrubber |
+//! | move | takes turns at moves between log directories, discarded logs, the scrubber and evictions from the page cache |
 //! | in a cluster, peers and one fetcher for each leader | send followers' fetches, and append the answers |
 //!
 //! A panic while a request is handled or resumed closes its connection. After any other panic, or without its

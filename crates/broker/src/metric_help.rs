@@ -19,6 +19,7 @@ const HELP: &[(&str, &str)] = &[
     ("headwater_log_damaged_partitions", "Partitions whose log is damaged and needs a repair."),
     ("headwater_log_dir_total_bytes", "Size of the disk that a log directory lies on."),
     ("headwater_log_dir_usable_bytes", "Free bytes on the disk that a log directory lies on."),
+    ("headwater_log_evicted_bytes_total", "Unread bytes that were evicted from the page cache."),
     ("headwater_log_scrubbed_bytes_total", "Bytes of closed segments that were checked again."),
     (
         "headwater_network_refused_connections_total",

@@ -175,6 +175,7 @@ fn cluster(page: &mut Page, shared: &Shared, statuses: &Statuses) {
     ] {
         page.add(name, &[], value);
     }
+    page.add("headwater_log_evicted_bytes_total", &[], shared.node.evicted_bytes());
     page.add("headwater_log_scrubbed_bytes_total", &[], shared.node.scrubbed_bytes());
     let name = "kafka_log_logmanager_offlinelogdirectorycount";
     let failed = shared.node.folders().iter().filter(|folder| folder.has_failed()).count();

@@ -3,7 +3,8 @@
 
 use crate::facts::{DiscardReason, Fact, Replica};
 use crate::folder::Folder;
-use crate::node::{HousekeepingError, Node, View};
+use crate::housekeeping::HousekeepingError;
+use crate::node::{Node, View};
 use crate::outbox::{Effect, JobOutcome, Outbox, Pool};
 use crate::partition::{Chore, Partition, TICKS_PER_IDLE_VISIT, Tick, Ticked};
 use headwater_log::{FolderError, LogIdentity};

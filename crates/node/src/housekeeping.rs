@@ -1,8 +1,9 @@
 //! What has to be done every now and then on a thread that may block.
 
-use crate::node::{HousekeepingError, Node};
+use crate::node::Node;
 use crate::outbox::Outbox;
 use crate::partition::PartitionError;
+use headwater_log::FolderError;
 use headwater_types::Now;
 
 /// Shortest time between two rounds, in ms, whatever the settings say.
@@ -15,6 +16,21 @@ pub struct HousekeepingFailures {
     pub retention: Vec<PartitionError>,
     /// Folders that could not be tidied up, or written down how far they are synced.
     pub folders: Vec<HousekeepingError>,
+}
+
+/// What of the log folders' upkeep failed.
+#[derive(Debug, thiserror::Error)]
+#[error("{}", joined(.0))]
+pub struct HousekeepingError(pub Vec<FolderError>);
+
+impl HousekeepingError {
+    pub(crate) fn of(errors: Vec<FolderError>) -> Result<(), Self> {
+        if errors.is_empty() { Ok(()) } else { Err(Self(errors)) }
+    }
+}
+
+fn joined(errors: &[FolderError]) -> String {
+    errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
 impl Node {

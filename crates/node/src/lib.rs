@@ -166,10 +166,10 @@ pub use folder::Folder;
 pub use groups::{GroupStatus, GroupStatuses, OffsetStatus};
 pub use headwater_group::Event as GroupEvent;
 pub use headwater_types::{Now, Ticket, WorkerId};
-pub use housekeeping::HousekeepingFailures;
+pub use housekeeping::{HousekeepingError, HousekeepingFailures};
 #[doc(hidden)]
 pub use login::SaslListener;
-pub use node::{HousekeepingError, Node, NodeStart, View};
+pub use node::{Node, NodeStart, View};
 pub use outbox::{Effect, Job, JobOutcome, Outbox, Pool, Task, Wake};
 pub use partition::{
     Ends, FutureStatus, Isolation, Partition, PartitionCounters, PartitionError, PartitionRead,

@@ -13,10 +13,11 @@ use crate::fetch_session::FetchSessions;
 use crate::fetchers::{self, Fetchers};
 use crate::folder::Folder;
 use crate::groups::{self, GroupStatuses, MemberIds};
+use crate::housekeeping::HousekeepingError;
 use crate::in_sync::InSyncReviews;
 use crate::moves::Moves;
 use crate::outbox::Outbox;
-use crate::partition::{CloseStep, Partition, PartitionError, Place};
+use crate::partition::{CloseStep, Partition, PartitionError, Place, UnreadCache};
 use crate::placement::{Folders, Held};
 use crate::preferred_leaders::LeadershipReviews;
 use crate::producer_ids::ProducerIds;
@@ -136,6 +137,7 @@ pub struct Node {
     pub(crate) unsynced: UnsyncedTopics,
     token_expiry: TokenExpiry,
     scrubber: Arc<Scrubber>,
+    unread_cache: Arc<UnreadCache>,
     cleaners: Arc<Cleaners>,
     requests: RequestCounts,
     incarnation: OnceLock<Uuid>,
@@ -150,21 +152,6 @@ impl Drop for Node {
         self.stop_background();
         self.folders().iter().for_each(|folder| folder.forget_partitions());
     }
-}
-
-/// What of the log folders' upkeep failed.
-#[derive(Debug, thiserror::Error)]
-#[error("{}", joined(.0))]
-pub struct HousekeepingError(pub Vec<FolderError>);
-
-impl HousekeepingError {
-    pub(crate) fn of(errors: Vec<FolderError>) -> Result<(), Self> {
-        if errors.is_empty() { Ok(()) } else { Err(Self(errors)) }
-    }
-}
-
-fn joined(errors: &[FolderError]) -> String {
-    errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 
 impl Node {
@@ -213,6 +200,7 @@ impl Node {
             chores: Chores::default(),
             token_expiry: TokenExpiry::default(),
             scrubber: Arc::default(),
+            unread_cache: Arc::default(),
             requests: RequestCounts::default(),
             incarnation: OnceLock::new(),
             wall_ms: AtomicI64::new(0),
@@ -349,6 +337,12 @@ impl Node {
         self.scrubber.scrubbed_bytes()
     }
 
+    /// Bytes of unread replicas that were evicted from the page cache since the start.
+    #[doc(hidden)]
+    pub fn evicted_bytes(&self) -> u64 {
+        self.unread_cache.evicted_bytes()
+    }
+
     pub(crate) fn facts(&self) -> &Arc<Facts> {
         &self.facts
     }
@@ -387,6 +381,7 @@ impl Node {
             true => Arc::clone(&old.settings),
             false => Arc::new(BrokerConfig::resolve(is)),
         };
+        self.unread_cache.set_limit(settings.log_unread_cache_bytes);
         let mut partitions = old.partitions.clone();
         for topic in &delta.topics_deleted {
             for (index, _) in topic.partitions() {
@@ -514,6 +509,7 @@ impl Node {
                 facts: Arc::clone(&self.facts),
                 fetchers: Arc::downgrade(&self.fetchers),
                 replica_fetch_wait_ms: taking.settings.replica_fetch_wait_max_ms.unsigned_abs(),
+                unread_cache: Arc::clone(&self.unread_cache),
             };
             let partition = Partition::new(
                 place,

@@ -41,12 +41,24 @@ impl FileSlice {
         bytes.truncate(read);
         Ok(Bytes::from(bytes))
     }
+
+    /// Advises the kernel to evict the range from the page cache. It keeps dirty pages and begins to write them, so
+    /// this may wait for the disk.
+    #[doc(hidden)]
+    pub fn evict(&self) {
+        #[cfg(target_os = "linux")]
+        if let (Some(fd), Some(length)) = (self.fd(), std::num::NonZero::new(self.length.into())) {
+            // Without the advice the pages only stay longer. The next sync reports a failed write.
+            let _ =
+                rustix::fs::fadvise(fd, self.position, Some(length), rustix::fs::Advice::DontNeed);
+        }
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::{Disk, MemoryDisk, OpenMode};
+    use crate::disk::{Disk, DiskOptions, MemoryDisk, OpenMode, RealDisk};
     use std::path::Path;
 
     #[test]
@@ -60,5 +72,19 @@ mod tests {
         slice.consume(3);
         assert_eq!(slice.read(usize::MAX).unwrap(), b"fg".as_slice());
         assert_eq!(slice.read(1).unwrap(), b"f".as_slice());
+    }
+
+    #[test]
+    fn an_eviction_changes_neither_synced_nor_dirty_bytes() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk = RealDisk::start(DiskOptions::default()).unwrap();
+        let file = disk.open(&folder.path().join("f"), OpenMode::Create).unwrap();
+        let bytes: Vec<u8> = (0..200_000).map(|n| (n % 251) as u8).collect();
+        file.write_at(&[&bytes[..70_001]], 0).unwrap();
+        file.sync().unwrap();
+        file.write_at(&[&bytes[70_001..]], 70_001).unwrap();
+        let slice = FileSlice { file, position: 0, length: 200_000 };
+        slice.evict();
+        assert!(slice.read(usize::MAX).unwrap() == bytes);
     }
 }

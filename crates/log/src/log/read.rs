@@ -136,6 +136,19 @@ impl Log {
         Ok(false)
     }
 
+    /// The base offset and the size of the segment that is appended to.
+    #[doc(hidden)]
+    pub fn last_segment(&self) -> Option<(i64, u64)> {
+        self.active.as_ref().map(|active| (active.base, active.size))
+    }
+
+    /// The first `bytes` of a segment, unchecked. `None` if it is gone, shorter, or cannot be opened.
+    #[doc(hidden)]
+    pub fn segment_prefix(&self, base: i64, bytes: u64) -> Option<FileSlice> {
+        let length = u32::try_from(bytes).ok().filter(|_| bytes <= self.segment_size(base))?;
+        Some(FileSlice { file: self.log_file(base).ok()?, position: 0, length })
+    }
+
     /// Whether the tail shows that the range ends in a batch of records. Then no file is read.
     fn ends_in_record(&self, range: &Range<Offset>) -> bool {
         let Some(active) = &self.active else { return false };

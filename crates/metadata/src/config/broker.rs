@@ -64,6 +64,9 @@ typed_config! {
         log_retention_check_interval_ms: u64 = "log.retention.check.interval.ms";
         /// 0 means never.
         log_scrub_bytes_per_second: u64 = "log.scrub.bytes.per.second";
+        /// `None` for no limit.
+        log_unread_cache_bytes: Option<u64> = "log.unread.cache.bytes",
+            |from, name| from.get::<i64>(name).try_into().ok();
         /// The smallest `segment.bytes` that a topic may have.
         log_segment_bytes_min: i32 = "log.segment.bytes.min";
         log_cleaner_enable: bool = "log.cleaner.enable";

@@ -185,11 +185,11 @@ impl Partition {
                 }
                 let batches_count = batches.len();
                 let appended = match batches.is_empty() {
-                    true => Ok(()),
+                    true => Ok(0),
                     false => {
                         let appended = log
                             .append_fetched(batches, epoch_max, now.wall_ms)
-                            .map(drop)
+                            .map(|appended| appended.bytes)
                             .map_err(AppendError::from);
                         serving.full_disk.note(matches!(appended, Err(AppendError::Full(_))), now);
                         appended
@@ -211,7 +211,8 @@ impl Partition {
                     self.folder.load().count_appends(batches_count);
                     self.list_if_dirty(serving);
                 }
-                self.note_outcome(appended, now)?;
+                let bytes = self.note_outcome(appended, now)?;
+                self.note_cached(&state, bytes, now, out);
             }
             // Only an unclean election takes committed records back, and it leaves no other replica in sync.
             Step::Truncate { end } if is_complete && end < before.high_watermark() => {
@@ -259,12 +260,12 @@ impl Partition {
 
     fn note_outcome(
         &self,
-        appended: Result<(), AppendError>,
+        appended: Result<usize, AppendError>,
         now: Now,
-    ) -> Result<(), PartitionError> {
+    ) -> Result<usize, PartitionError> {
         let folder = self.folder.load();
         match &appended {
-            Ok(()) => self.facts.note_room(folder.path(), now),
+            Ok(_) => self.facts.note_room(folder.path(), now),
             Err(AppendError::Full(error)) => self.facts.note_full(error, folder.path(), now),
             Err(AppendError::Offline(error)) => folder.writing_failed(error),
             Err(_) => {}

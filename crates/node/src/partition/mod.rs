@@ -19,6 +19,7 @@ mod lifecycle;
 mod moving;
 mod nearest;
 mod opening;
+mod page_cache;
 mod phase;
 mod syncing;
 mod transactions;
@@ -56,6 +57,7 @@ pub(crate) use leading::{ReplicaNews, Room};
 pub(crate) use lifecycle::{CloseStep, Tick, Ticked};
 pub use moving::FutureStatus;
 pub(crate) use moving::{Finish, Source};
+pub(crate) use page_cache::UnreadCache;
 use parking_lot::Mutex;
 use phase::{LongTask, Phase, Serving};
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
@@ -208,6 +210,8 @@ pub(crate) struct Place {
     pub fetchers: Weak<Fetchers>,
     /// `replica.fetch.wait.max.ms`: an idle follower fetches so often.
     pub replica_fetch_wait_ms: u32,
+    /// Shared by all replicas of the broker.
+    pub unread_cache: Arc<UnreadCache>,
 }
 
 /// A partition held by this broker.
@@ -220,6 +224,7 @@ pub struct Partition {
     facts: Arc<Facts>,
     /// They hold the partitions that they fetch.
     fetchers: Weak<Fetchers>,
+    unread_cache: Arc<UnreadCache>,
     /// The broker's setting, which may change while it runs.
     pub(crate) producer_id_expiration_ms: AtomicI64,
     replica_fetch_wait_ms: u32,
@@ -257,6 +262,8 @@ struct State {
     waiters: Waiters,
     compacting: Compacting,
     warming: Warming,
+    /// When a consumer last read this replica, on the monotonic clock.
+    consumed_ms: Option<u64>,
     counters: PartitionCounters,
     replicated: ReplicationCounters,
 }
@@ -269,8 +276,7 @@ impl Partition {
         config: Arc<TopicConfig>,
         producer_id_expiration_ms: i64,
     ) -> Self {
-        let Place { id, name, me, folder, has_files, facts, fetchers, replica_fetch_wait_ms } =
-            place;
+        let Place { id, name, me, folder, has_files, facts, fetchers, .. } = place;
         let phase = match folder.has_failed() {
             true => Phase::offline(FOLDER_FAILED),
             false => Phase::Closed { has_files },
@@ -283,7 +289,8 @@ impl Partition {
             facts,
             fetchers,
             producer_id_expiration_ms: AtomicI64::new(producer_id_expiration_ms),
-            replica_fetch_wait_ms,
+            replica_fetch_wait_ms: place.replica_fetch_wait_ms,
+            unread_cache: place.unread_cache,
             needs_opening: AtomicBool::new(phase.needs_opening()),
             validates_schemas: AtomicBool::new(crate::schemas::is_validated(&config)),
             idleness: Idleness::busy(),
@@ -302,6 +309,7 @@ impl Partition {
                 waiters: Waiters::default(),
                 compacting: Compacting::default(),
                 warming: Warming::default(),
+                consumed_ms: None,
                 counters: PartitionCounters::default(),
                 replicated: ReplicationCounters::default(),
             }),
@@ -446,6 +454,7 @@ impl Partition {
             folder.count_appends(1);
             self.list(serving);
         }
+        self.note_cached(state, appended.bytes, now, out);
         Ok(appended)
     }
 
@@ -562,6 +571,7 @@ impl Partition {
     /// Nothing can be read from there, here.
     pub fn read(&self, request: &ReadRequest, now: Now) -> Result<PartitionRead, PartitionError> {
         let mut state = self.state.lock();
+        state.consumed_ms = Some(now.monotonic_ms);
         let read = self.read_from(&mut state, request, now);
         // A read in front of the damage succeeds, and may have found it.
         if let Phase::Serving(serving) = &state.phase {

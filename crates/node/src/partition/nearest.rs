@@ -25,7 +25,7 @@ impl Partition {
             cluster.broker(id).is_some_and(|one| one.is_active() && one.rack.as_deref() == rack)
         };
         let mut state = self.state.lock();
-        let State { phase, image, discard, .. } = &mut *state;
+        let State { phase, image, discard, consumed_ms, .. } = &mut *state;
         if let Ok(serving) = phase.serving() {
             match &serving.role {
                 Role::Leader(leader) if rack.is_some() && !is_near(self.me) => {
@@ -42,6 +42,7 @@ impl Partition {
                     }
                 }
                 Role::Follower(follower) if image.isr.contains(&self.me) && discard.is_none() => {
+                    *consumed_ms = Some(now.monotonic_ms);
                     let is_current =
                         [LeaderEpoch::NONE, follower.epoch()].contains(&request.current_epoch);
                     let read = serving.read(request).ok();

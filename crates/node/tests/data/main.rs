@@ -21,6 +21,7 @@ mod nearest;
 mod opening;
 mod ordering;
 mod own_sync;
+mod page_cache;
 mod produce;
 mod quotas;
 mod rights;

@@ -31,6 +31,11 @@ configs! {
         "How much of the closed segments is read again each second, and every batch checked, to \
          find data that has rotted while nobody read it; 0 turns it off. It reads through the page \
          cache: cached data is not read from the disk.";
+    Long "log.unread.cache.bytes" = "1073741824", Between(-1, 1099511627776),
+        Low, ClusterWide, Works, own:
+        "How much of the page cache all replicas may take that no consumer has read on this broker for \
+         a day, such as followers. The broker evicts their older records, so a first consumer reads \
+         those from disk. -1 leaves it to the kernel, as Kafka does.";
     String "metrics.changes.principals" = null, Any, Low, ReadOnly, Works, own:
         "Owners of client certificates who may change something at `metrics.listener`, separated by \
          semicolons: `User:CN=operator`. Other clients then need `metrics.changes.token`.";

@@ -1,0 +1,136 @@
+//! Bounds the page cache that replicas without consumers take: `log.unread.cache.bytes`.
+//!
+//! Most bytes that a broker writes are a follower's, and nobody reads them there. Evicting them leaves the memory to
+//! records that consumers want. It also lets the next appends reuse the pages. That halves their cost on a virtual machine
+//! whose host takes free memory back.
+//!
+//! A replica with a consumer is left to the kernel, so a consumer that lags finds as much in memory as with Kafka.
+//! An eviction is only advice, and changes no byte of a file.
+
+use super::phase::Phase;
+use super::{Partition, State};
+use crate::outbox::{Effect, Outbox, Pool};
+use headwater_types::Now;
+use parking_lot::Mutex;
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+/// Segments are counted and evicted in chunks of this size. It is a multiple of the largest folio, because the kernel
+/// evicts only whole ones.
+const CHUNK_BYTES: u64 = 4 << 20;
+
+/// How long a replica counts as consumed after a fetch, in ms. It covers consumers that restart, or run once a day.
+const CONSUMED_MS: u64 = 25 * 3_600_000;
+
+/// Chunks beyond the limit that wait for a running task. Older ones are left to the kernel.
+const BACKLOG_MAX: usize = 256;
+
+/// The unread chunks of all replicas of a broker.
+#[derive(Default)]
+pub(crate) struct UnreadCache {
+    queue: Mutex<Queue>,
+    evicted_bytes: AtomicU64,
+}
+
+#[derive(Default)]
+struct Queue {
+    /// `None` for no limit.
+    chunks_max: Option<usize>,
+    /// Oldest first.
+    chunks: VecDeque<Chunk>,
+    /// Lives as long as the task that evicts.
+    task: Weak<()>,
+}
+
+struct Chunk {
+    partition: Weak<Partition>,
+    /// The segment's base offset.
+    segment: i64,
+    /// The position in the segment at which the chunk ends.
+    end: u64,
+}
+
+impl UnreadCache {
+    /// Takes the broker's setting.
+    pub fn set_limit(&self, bytes: Option<u64>) {
+        self.queue.lock().chunks_max =
+            bytes.and_then(|bytes| usize::try_from(bytes / CHUNK_BYTES).ok());
+    }
+
+    /// Bytes that were evicted since the start.
+    pub fn evicted_bytes(&self) -> u64 {
+        self.evicted_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Adds chunks, and has a task evict the oldest ones beyond the limit.
+    fn add(&self, chunks: impl Iterator<Item = Chunk>, now: Now, out: &mut Outbox) {
+        let queue = &mut *self.queue.lock();
+        let Some(chunks_max) = queue.chunks_max else { return queue.chunks.clear() };
+        queue.chunks.extend(chunks);
+        let excess = queue.chunks.len().saturating_sub(chunks_max);
+        if queue.task.strong_count() > 0 {
+            queue.chunks.drain(..excess.saturating_sub(BACKLOG_MAX));
+        } else if excess > 0 {
+            let oldest: Vec<Chunk> = queue.chunks.drain(..excess).collect();
+            let running = Arc::new(());
+            queue.task = Arc::downgrade(&running);
+            let task = Box::new(move |_: &mut Outbox| {
+                oldest.iter().for_each(|chunk| chunk.evict(now));
+                drop(running);
+            });
+            out.push(Effect::Task { pool: Pool::Background, task });
+        }
+    }
+}
+
+impl Chunk {
+    fn evict(&self, now: Now) {
+        let Some(partition) = self.partition.upgrade() else { return };
+        let slice = match &*partition.state.lock() {
+            // The kernel only begins to write dirty pages. So the slice includes the earlier chunks, which are clean by now.
+            state @ State { phase: Phase::Serving(serving), .. } if state.is_unread(now) => {
+                serving.log.segment_prefix(self.segment, self.end)
+            }
+            _ => None,
+        };
+        if let Some(slice) = slice {
+            slice.evict();
+            partition.unread_cache.evicted_bytes.fetch_add(CHUNK_BYTES, Ordering::Relaxed);
+        }
+    }
+}
+
+impl Partition {
+    /// Counts the chunks that an append of so many bytes has filled.
+    pub(super) fn note_cached(
+        self: &Arc<Self>,
+        state: &State,
+        bytes: usize,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        let Phase::Serving(serving) = &state.phase else { return };
+        let Some((segment, size)) = serving.log.last_segment() else { return };
+        let filled = size.saturating_sub(bytes as u64) / CHUNK_BYTES..size / CHUNK_BYTES;
+        if !filled.is_empty() && state.is_unread(now) {
+            let chunks = filled.map(|index| Chunk {
+                partition: Arc::downgrade(self),
+                segment,
+                end: (index + 1) * CHUNK_BYTES,
+            });
+            self.unread_cache.add(chunks, now, out);
+        }
+    }
+}
+
+impl State {
+    /// Whether no reader of the replica's older records is in sight.
+    fn is_unread(&self, now: Now) -> bool {
+        let is_recent = |at_ms| now.monotonic_ms.saturating_sub(at_ms) < CONSUMED_MS;
+        // Cleaners and coordinators read compacted topics, and a follower that is out of sync reads to catch up.
+        !self.consumed_ms.is_some_and(is_recent)
+            && !self.config.cleanup_policy.compact
+            && self.image.isr.len() >= self.image.replicas.len()
+    }
+}
