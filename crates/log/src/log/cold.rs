@@ -70,7 +70,7 @@ impl Log {
             }
         };
         let size = self.segment_size(segment);
-        // A read also looks at the batch behind its last one, and at the last index entry.
+        // A read also looks at the batch behind its last one, and may look at the last index entry.
         let end = start.saturating_add(bytes as u64).saturating_add(CHUNK_BYTES).min(size);
         let chunks = (start / CHUNK_BYTES..end.div_ceil(CHUNK_BYTES)).chain([size / CHUNK_BYTES]);
         let mut parts =

@@ -390,10 +390,17 @@ impl Log {
         if end_max <= first.end() {
             return Ok(end);
         }
-        // The last place that the index knows within both bounds.
-        let by_bytes = self.boundary_before(segment, end_max)?;
-        let by_offset = self.position_before(segment, Offset(upper.0.saturating_sub(1)))?;
-        let mut from = first.end().max(by_bytes.min(by_offset));
+        let mut from = first.end();
+        // A search in the index of a closed segment reads its file many times, so a few headers cost less.
+        if end_max - from > WINDOW_LOOKUP as u64 {
+            // The last place that the index knows within both bounds.
+            let mut known = self.boundary_before(segment, end_max)?;
+            if upper < segment_end {
+                known =
+                    known.min(self.position_before(segment, Offset(upper.0.saturating_sub(1)))?);
+            }
+            from = from.max(known);
+        }
         let file = self.log_file(segment)?;
         // Batches of one log tend to be of one size.
         let window = if first.head.size >= WINDOW_LOOKUP { WINDOW_HEADER } else { WINDOW_LOOKUP };
@@ -437,7 +444,11 @@ impl Log {
             if position >= self.segment_size(segment) {
                 return Ok(0);
             }
-            self.ensure_checked(segment, position..position.saturating_add(1))?;
+            let start = position..position.saturating_add(1);
+            if self.verified(segment).is_some_and(|verified| verified.is_checked(&start)) {
+                return Ok(position);
+            }
+            self.ensure_checked(segment, start)?;
             let again = entry()?;
             if again == found {
                 return Ok(position);

@@ -476,6 +476,20 @@ fn a_read_takes_what_fits_however_dense_the_index() {
     }
 }
 
+#[test]
+fn a_reader_of_single_batches_does_not_search_the_index() {
+    let (disk, mut log) = new_log(LogConfig { segment_bytes: 1 << 20, ..small() });
+    for _ in 0..20 {
+        append(&mut log, &records(1, 15_000)).unwrap();
+    }
+    log.roll(T0).unwrap();
+    let limit = ReadLimit { max_bytes: 16_384, at_least_one: true, upper: log.log_end() };
+    log.read(Offset(0), limit).unwrap();
+    let before = disk.operations();
+    assert_eq!(log.read(Offset(1), limit).unwrap().next, Offset(2));
+    assert_eq!(disk.operations() - before, 5, "three opens, its own header and the next one");
+}
+
 /// While a segment is written, a wrong index in memory is replaced in memory; on disk it stays as it
 /// was, and must not be believed once the segment is closed.
 #[test]
