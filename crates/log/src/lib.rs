@@ -92,7 +92,7 @@
 //!
 //! ## Syncs and recovery
 //!
-//! Syncs have no fixed delay. A log directory begins one when the last has ended and a partition has unsynced
+//! A log directory begins a sync when the last has ended and a partition has unsynced
 //! records. All partitions written meanwhile share the next one. A failed sync is final for its directory.
 //!
 //! A log knows four offsets: its start, its recovery point (all before it is in the log's own synced files), its

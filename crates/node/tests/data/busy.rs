@@ -104,7 +104,7 @@ impl Disk for SlowDisk {
 }
 
 /// A batch of one small record.
-fn small() -> Vec<ValidBatch> {
+pub(super) fn small() -> Vec<ValidBatch> {
     let mut batch = BatchBuilder::new(BatchOptions::default());
     batch.push(NewRecord { value: Some(b"x"), ..NewRecord::default() }).expect("small");
     vec![batch.finish().expect("a batch")]

@@ -9,6 +9,7 @@ mod busy;
 mod cleaning;
 mod closing;
 mod cold;
+mod commit_delay;
 mod damage;
 mod discarding;
 mod durability;

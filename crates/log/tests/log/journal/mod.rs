@@ -1,6 +1,7 @@
 //! The journal of a folder: many logs, one sync, and nothing lost with the power.
 
 mod closing;
+mod real_disk;
 
 use crate::common::*;
 use headwater_log::*;
@@ -123,7 +124,7 @@ fn a_log_that_is_dirty_alone_is_synced_in_its_own_file_unless_it_has_little() {
     // Its name was only in the journal until now: folder, log folder, and their small files.
     world.append(0, 300 * 1024);
     world.commit();
-    for (value_bytes, journaled) in [(70_000, 0..200), (60_000, 60_000..61_000)] {
+    for (value_bytes, journaled) in [(140_000, 0..200), (120_000, 120_000..121_000)] {
         world.append(0, value_bytes);
         let journal = world.files_length(".headwater-journal");
         assert_eq!(world.commit(), 1);
