@@ -78,7 +78,7 @@ const CHAPTERS: [Chapter; 8] = [
         ..BASE
     },
     // Appends so large that they go past the journal.
-    Chapter { name: "large", partitions: 2, value_bytes: 70_000, per_second: 200, ..BASE },
+    Chapter { name: "large", partitions: 2, value_bytes: 140_000, per_second: 100, ..BASE },
     Chapter { name: "recreated", partitions: 20, recreated: true, ..BASE },
 ];
 
