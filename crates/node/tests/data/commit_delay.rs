@@ -3,7 +3,7 @@
 use super::busy::small;
 use super::create;
 use crate::support::Broker;
-use headwater_log::Completion;
+use headwater_log::{Completion, NO_TOKEN};
 use headwater_node::Outbox;
 use headwater_types::EndOffset;
 use std::sync::Arc;
@@ -38,11 +38,13 @@ fn a_delay_ends_with_the_expected_append_and_syncs_continue_after_one_in_vain() 
         let (disk, task) = node.next_commit(token, &mut Outbox::new())?;
         Some(Completion { token, result: disk.run(&task) })
     };
+    // The journal submits tasks of its own, such as after its first write.
+    let submitted = || std::iter::from_fn(|| disk.run_submitted()).find(|it| it.token != NO_TOKEN);
     let is_committed = |end| partition.is_committed(EndOffset(end)).unwrap();
 
     // The first of three appends has a commit for itself.
     (0..3).for_each(|_| append());
-    let first = disk.run_submitted().unwrap();
+    let first = submitted().unwrap();
     let token = first.token;
     assert_eq!(end(first).0, None, "one time tells too little");
     assert!(is_committed(1) && !is_committed(2));
@@ -56,11 +58,11 @@ fn a_delay_ends_with_the_expected_append_and_syncs_continue_after_one_in_vain() 
         assert!(!woken.0.load(Ordering::Relaxed));
         append();
     }
-    assert!(woken.0.load(Ordering::Relaxed) && disk.take_submitted().is_none());
+    assert!(woken.0.load(Ordering::Relaxed) && submitted().is_none());
     assert!(end(next(token).unwrap()).0.is_some() && is_committed(7));
 
     assert!(next(token).is_none(), "nothing has come");
     append();
-    assert_eq!(end(disk.run_submitted().unwrap()).0, None);
+    assert_eq!(end(submitted().unwrap()).0, None);
     assert!(is_committed(8));
 }
