@@ -52,7 +52,11 @@ impl Journal {
         {
             // A direct write would first have to wait until the unsynced bytes in the page cache are written.
             let is_direct = sync == Sync::Now && writer.is_synced;
-            writer.blocks.append(&*file, &pieces, writer.position, is_direct)
+            match writer.blocks.append(&*file, &pieces, writer.position, is_direct) {
+                // Perhaps only the zeros lacked room. Complete frames would be replayed, so they must not count as failed.
+                Err(error) if error.lacks_only_room() => file.write_at(&pieces, writer.position),
+                written => written,
+            }
         } else {
             file.write_at(&pieces, writer.position)
         };
