@@ -232,6 +232,9 @@ impl<'a> Outlet<'a> {
 
     /// Leaves out the records that are filtered or skipped.
     fn transform(&mut self, records: Vec<Record>) -> Result<Vec<Record>, Error> {
+        if !self.pipeline.has_transforms() {
+            return Ok(records);
+        }
         let transform = |record: Record| {
             let topic = record.topic.clone();
             let judge = |fault| self.tolerance.judge(&fault, &topic).map(|()| None);

@@ -165,6 +165,10 @@ impl Pipeline {
         [&mut self.key.converter, &mut self.value.converter]
     }
 
+    pub(super) fn has_transforms(&self) -> bool {
+        !self.chain.is_empty()
+    }
+
     pub(super) fn transform(&mut self, record: Record) -> Result<Option<Record>, Fault> {
         if self.chain.is_empty() {
             return Ok(Some(record));
@@ -178,12 +182,14 @@ impl Pipeline {
     }
 
     pub(super) async fn encode(&mut self, record: &Record, out: &mut Encoded) -> Result<(), Fault> {
-        out.headers.clear();
-        for Header { name, data, .. } in &record.headers {
-            let mut bytes = Vec::new();
+        out.headers.resize_with(record.headers.len(), Default::default);
+        for (Header { name, data, .. }, (key, value)) in record.headers.iter().zip(&mut out.headers)
+        {
+            let mut bytes = value.take().unwrap_or_default();
+            bytes.clear();
             let encoded = self.header.converter.encode(&record.topic, name, data, &mut bytes);
             let has_value = encoded.map_err(|error| self.header.fault(&error))?;
-            out.headers.push((name.clone(), has_value.then_some(bytes)));
+            (*key, *value) = (name.clone(), has_value.then_some(bytes));
         }
         let parts = [
             (&mut self.key, &record.key, &mut out.key),
@@ -224,5 +230,34 @@ impl Pipeline {
         record.timestamp = Some(raw.timestamp()).filter(|it| *it >= 0);
         record.origin = Some(Origin::new(topic.clone(), raw.partition(), raw.offset()));
         Ok(record)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use headwater_connector::Data;
+
+    #[tokio::test]
+    async fn a_record_has_nothing_of_the_headers_before() {
+        let none = Properties::new();
+        let mut pipeline = Pipeline::new(&none, &none, true, &mut Checked::default()).unwrap();
+        let mut out = Encoded::default();
+        let lists: [&[(&str, Option<&str>)]; 4] = [
+            &[("a", Some("a long text")), ("b", None)],
+            &[("c", Some("short")), ("b", Some("")), ("d", Some("more"))],
+            &[("c", None)],
+            &[],
+        ];
+        for list in lists {
+            let mut record = Record::new("t", Data::NULL, Data::NULL);
+            record.headers.extend(list.iter().map(|it| Header::new(it.0, Data::schemaless(it.1))));
+            pipeline.encode(&record, &mut out).await.unwrap();
+            let expected = list.iter().map(|(name, value)| headwater_producer::Header {
+                key: name.as_bytes(),
+                value: value.map(str::as_bytes),
+            });
+            assert_eq!(out.headers(), expected.collect::<Vec<_>>());
+        }
     }
 }
