@@ -99,15 +99,15 @@ pub struct Emitter<'a> {
 }
 
 impl<'a> Emitter<'a> {
-    pub fn new(common: &'a Common, connector: &str) -> Result<Self, Error> {
+    pub fn new(common: &'a Common, connector: &'static str) -> Result<Self, Error> {
         let (text, run) = (required(Type::String)?, run_id()?);
         let context = [
-            ("__debezium.context.connectorLogicalName", &*common.prefix),
-            ("__debezium.context.taskId", "0"),
-            ("__debezium.context.connectorName", connector),
-            ("__debezium.context.runId", &run),
+            ("__debezium.context.connectorLogicalName", common.prefix.clone().into()),
+            ("__debezium.context.taskId", constant("0")),
+            ("__debezium.context.connectorName", constant(connector)),
+            ("__debezium.context.runId", run.into()),
         ];
-        let header = |(name, value): (&'static str, &str)| {
+        let header = |(name, value): (&'static str, Value)| {
             Header::new(ByteString::from_static(name), Data::new(text.clone(), value))
         };
         Ok(Self {
@@ -196,7 +196,10 @@ impl Event<'_, '_> {
         let has_tombstone = operation == "d" && emitter.common.has_tombstones && key.is_some();
         let value = Data::new(table.envelope.clone(), Value::Struct(fields));
         let mut record = Record::new(table.topic.clone(), key.unwrap_or(Data::NULL), value);
-        record.headers = header.into_iter().chain(emitter.headers.iter().cloned()).collect();
+        record.headers = emitter.headers.clone();
+        if let Some(header) = header {
+            record.headers.insert(0, header);
+        }
         let tombstone = has_tombstone.then(|| {
             let mut tombstone = Record::new(table.topic.clone(), record.key.clone(), Data::NULL);
             tombstone.headers.clone_from(&record.headers);
