@@ -9,7 +9,6 @@ use bytes::Bytes;
 use headwater_connector::Error;
 use headwater_debezium::modes::{MICROS_PER_DAY, days_of};
 use mysql_async::Value;
-use std::fmt::Write;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -215,15 +214,38 @@ pub(crate) fn decimal(input: &mut Input<'_>, precision: u8, scale: u8) -> Result
     text.push_str(if is_negative { "-" } else { "" });
     let start = text.len();
     for digits in rest(whole).chain(nines(whole)) {
-        let (number, width) = (group(digits)?, if text.len() > start { 9 } else { 0 });
-        if number > 0 || width > 0 {
-            let _ = write!(text, "{number:0width$}");
-        }
+        let width = if text.len() > start { 9 } else { 0 };
+        push_digits(&mut text, group(digits)?, width);
     }
     text.push_str(if text.len() == start { "0" } else { "" });
     text.push_str(if scale > 0 { "." } else { "" });
     for digits in nines(scale).chain(rest(scale)) {
-        let _ = write!(text, "{:0digits$}", group(digits)?);
+        push_digits(&mut text, group(digits)?, digits);
     }
     Ok(text)
+}
+
+/// Fills `width` with leading zeros. Without a width, the number 0 has no digit.
+fn push_digits(text: &mut String, number: u64, width: usize) {
+    if number > 0 || width > 0 {
+        push_digits(text, number / 10, width.saturating_sub(1));
+        text.push(char::from(b'0' + (number % 10) as u8));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn digits_are_those_of_the_standard_library() {
+        for number in [1, 9, 10, 1_000, 999_999_999, u32::MAX.into()] {
+            for width in 0..=9 {
+                let mut text = String::new();
+                push_digits(&mut text, number, width);
+                push_digits(&mut text, 0, width);
+                assert_eq!(text, format!("{number:0width$}{}", "0".repeat(width)));
+            }
+        }
+    }
 }

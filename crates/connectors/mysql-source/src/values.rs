@@ -144,9 +144,10 @@ impl Kind {
                 | Self::Uuid
                 | Self::Inet(_),
                 Cell::Bytes(it),
-            ) => match ByteString::try_from(it.clone()) {
-                Ok(text) => text.into(),
-                Err(_) => String::from_utf8_lossy(&it).into_owned().into(),
+            ) => match it.is_ascii() || str::from_utf8(&it).is_ok() {
+                // The first clone of a query's text would allocate.
+                true => ByteString::try_from(it).ok()?.into(),
+                false => String::from_utf8_lossy(&it).into_owned().into(),
             },
             _ => return None,
         })
