@@ -1,8 +1,9 @@
 //! The fields of a change event, and the token after which a stream resumes.
 
+use crate::elements::{each_valid_field, field};
 use headwater_connector::Error;
-use headwater_mongodb::server::{Name, malformed};
-use mongodb::bson::{RawBsonRef, RawDocument, RawDocumentBuf, Timestamp};
+use headwater_mongodb::server::Name;
+use mongodb::bson::{RawDocument, RawDocumentBuf, Timestamp};
 
 /// An event borrows its parts from the server's reply. A user's pipeline may have removed any of them.
 #[derive(Clone, Copy)]
@@ -43,12 +44,10 @@ impl<'a> Event<'a> {
             transaction: None,
             fragment: None,
         };
-        for element in whole.iter_elements() {
-            let element = element.map_err(malformed)?;
-            // Only a field that a pipeline has added can be a string with broken bytes.
-            let Ok(value) = element.value() else { continue };
+        // Only a field that a pipeline has added can be a string with broken bytes.
+        each_valid_field(whole, |name, value| {
             let document = value.as_document();
-            match element.key().as_str() {
+            match name {
                 "_id" => event.token = document,
                 "operationType" => event.operation = value.as_str().unwrap_or_default(),
                 "clusterTime" => event.time = value.as_timestamp(),
@@ -66,7 +65,7 @@ impl<'a> Event<'a> {
                 }
                 _ => {}
             }
-        }
+        })?;
         Ok(event)
     }
 
@@ -81,8 +80,8 @@ impl<'a> Event<'a> {
 }
 
 /// The database and the collection in a field such as `ns`.
-pub(crate) fn names(field: Option<&RawDocument>) -> (&str, &str) {
-    let name = |part| field.and_then(|it| it.get_str(part).ok()).unwrap_or_default();
+pub(crate) fn names(parts: Option<&RawDocument>) -> (&str, &str) {
+    let name = |part| parts.and_then(|it| field(it, part)?.as_str()).unwrap_or_default();
     (name("db"), name("coll"))
 }
 
@@ -97,7 +96,7 @@ pub(crate) enum Start {
 
 /// The cluster time with which a resume token starts.
 pub(crate) fn token_time(token: &RawDocument) -> Option<Timestamp> {
-    let digits = token.get_str("_data").ok()?.strip_prefix("82")?.get(..16)?;
+    let digits = field(token, "_data")?.as_str()?.strip_prefix("82")?.get(..16)?;
     u64::from_str_radix(digits, 16).ok().map(timestamp)
 }
 
@@ -112,22 +111,4 @@ pub(crate) fn ordinal(time: Timestamp) -> u64 {
 
 pub(crate) fn just_before(time: Timestamp) -> Timestamp {
     timestamp(ordinal(time).saturating_sub(1))
-}
-
-/// Visits each field. Bytes in a string that are not UTF-8 become U+FFFD, as in Java.
-pub(crate) fn each_field(
-    document: &RawDocument,
-    mut visit: impl FnMut(&str, RawBsonRef<'_>) -> Result<(), Error>,
-) -> Result<(), Error> {
-    for element in document.iter_elements() {
-        let element = element.map_err(malformed)?;
-        let name = element.key().as_str();
-        match element.value() {
-            Ok(value) => visit(name, value)?,
-            Err(_) => {
-                visit(name, element.value_utf8_lossy().map_err(malformed)?.as_raw_bson_ref())?
-            }
-        }
-    }
-    Ok(())
 }

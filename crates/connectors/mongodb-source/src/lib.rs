@@ -25,6 +25,7 @@
 mod copy;
 mod coverage;
 mod debezium;
+mod elements;
 mod escaped;
 mod event;
 mod events;

@@ -3,7 +3,8 @@
 //! A sharded cluster looks a document up by the shard key that it had before the update. So it finds nothing once the
 //! shard key has changed, although the document exists.
 
-use crate::event::{Event, each_field};
+use crate::elements::each_field;
+use crate::event::Event;
 use crate::stream::Watch;
 use headwater_connector::{Json, Progress};
 use headwater_mongodb::server::{Fault, Server, malformed};
@@ -39,7 +40,7 @@ impl<'a> Lookups<'a> {
         if looks_up
             && has_shard_key
             && !watch.has_user_stages
-            && let Some(found) = find(server, event).await?
+            && let Some(found) = Box::pin(find(server, event)).await?
         {
             let mut whole = RawDocumentBuf::new();
             each_field(event.whole, |name, value| {

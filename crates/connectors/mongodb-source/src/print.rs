@@ -1,13 +1,13 @@
 //! Prints BSON as JSON, with the bytes that MongoDB's Java driver prints.
 
+use crate::elements::each_field;
 use crate::escaped::is_escaped;
-use crate::event::each_field;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_connector::{ByteString, Error};
 use headwater_debezium::modes::iso_timestamp;
 use headwater_formats::internal::java::write_float;
-use headwater_formats::json::print::float64;
+use headwater_formats::json::print::{float64, integer};
 use headwater_mongodb::server::malformed;
 use mongodb::bson::oid::ObjectId;
 use mongodb::bson::raw::cstr;
@@ -112,13 +112,13 @@ impl Printer {
             (Bson::String(text), _) | (Bson::Symbol(text), Simplified) => self.string(text),
             (Bson::Boolean(value), _) => self.put(if value { "true" } else { "false" }),
             (Bson::Int32(number), Canonical) => {
-                _ = write!(self.out, "{{\"$numberInt\": \"{number}\"}}");
+                self.number("{\"$numberInt\": \"", number.into(), "\"}")
             }
-            (Bson::Int32(number), _) => _ = write!(self.out, "{number}"),
+            (Bson::Int32(number), _) => integer(number.into(), &mut self.out),
             (Bson::Int64(number), Strict | Canonical) => {
-                _ = write!(self.out, "{{\"$numberLong\": \"{number}\"}}");
+                self.number("{\"$numberLong\": \"", number, "\"}")
             }
-            (Bson::Int64(number), _) => _ = write!(self.out, "{number}"),
+            (Bson::Int64(number), _) => integer(number, &mut self.out),
             (Bson::Double(number), _) => self.double(number),
             (Bson::Decimal128(number), Simplified) => _ = write!(self.out, "\"{number}\""),
             (Bson::Decimal128(number), _) => {
@@ -184,14 +184,20 @@ impl Printer {
 
     fn date(&mut self, millis: i64) {
         let iso = || iso_timestamp(i128::from(millis) * 1000, 0);
-        _ = match self.style.mode {
-            Mode::Strict => write!(self.out, "{{\"$date\": {millis}}}"),
-            Mode::Simplified => write!(self.out, "\"{}\"", iso()),
+        match self.style.mode {
+            Mode::Strict => self.number("{\"$date\": ", millis, "}"),
+            Mode::Simplified => self.string(&iso()),
             Mode::Relaxed if (0..=TEXT_DATE_MAX).contains(&millis) => {
-                write!(self.out, "{{\"$date\": \"{}\"}}", iso())
+                self.wrapped("{\"$date\": ", &iso(), "}");
             }
-            _ => write!(self.out, "{{\"$date\": {{\"$numberLong\": \"{millis}\"}}}}"),
-        };
+            _ => self.number("{\"$date\": {\"$numberLong\": \"", millis, "\"}}"),
+        }
+    }
+
+    fn number(&mut self, before: &str, number: i64, after: &str) {
+        self.put(before);
+        integer(number, &mut self.out);
+        self.put(after);
     }
 
     /// The library hides the parts of this old type, so they come from its bytes: a string and an id.

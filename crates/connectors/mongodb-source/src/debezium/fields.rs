@@ -1,7 +1,7 @@
 //! Removes and renames fields: in documents, and in the dotted paths of an update such as `cards.0.number`.
 
 use super::settings::{FIELD_EXCLUDE, FIELD_RENAMES};
-use crate::event::each_field;
+use crate::elements::each_field;
 use crate::print::{DEPTH_MAX, too_deep};
 use headwater_connector::{Error, Finding, Setting, Settings};
 use headwater_debezium::filter::Patterns;

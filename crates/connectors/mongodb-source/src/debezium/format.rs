@@ -242,7 +242,8 @@ impl Format for Envelopes<'_> {
         if let ("c", Some(Some(signal))) = (operation, event.after)
             && self.config.signals.is_channel(&self.full_name)
         {
-            self.signal(server, signal).await?;
+            // Each event allocates this method's future, so the rare large one has its own box.
+            Box::pin(self.signal(server, signal)).await?;
         }
         let common = &self.config.common;
         let Some(collection) = collection.filter(|_| !common.skips(operation)) else {

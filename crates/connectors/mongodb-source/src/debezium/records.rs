@@ -2,6 +2,7 @@
 
 use super::config::Config;
 use super::fields::Fields;
+use crate::elements::field;
 use crate::event::Event;
 use crate::print::{Mode, Style};
 use headwater_connector::{ByteString, Data, Error, Record};
@@ -166,12 +167,11 @@ impl Collection {
 }
 
 fn id_of(document: &RawDocument) -> Result<Option<ByteString>, Error> {
+    if let Some(id) = field(document, "_id") {
+        return KEYS.value(id).map(Some);
+    }
     let id = document.iter_elements().flatten().find(|it| it.key().as_str() == "_id");
-    let print = |id: mongodb::bson::raw::RawElement<'_>| match id.value() {
-        Ok(value) => KEYS.value(value),
-        Err(_) => KEYS.value(id.value_utf8_lossy().map_err(malformed)?.as_raw_bson_ref()),
-    };
-    id.map(print).transpose()
+    id.map(|it| KEYS.value(it.value_utf8_lossy().map_err(malformed)?.as_raw_bson_ref())).transpose()
 }
 
 /// The session and the number of an event's transaction.

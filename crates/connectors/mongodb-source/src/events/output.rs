@@ -3,7 +3,7 @@
 use super::avro;
 use super::settings::{CANONICAL_JSON, FORMATTER, SIMPLIFIED_JSON};
 use super::shape::{Shape, decimal};
-use crate::event::each_field;
+use crate::elements::each_field;
 use crate::print::{Mode, Style};
 use headwater_connector::{Data, Error, Finding, Setting, Settings};
 use headwater_debezium::required;

@@ -1,6 +1,6 @@
 //! Infers the schema of a document by the rules of MongoDB's own connector.
 
-use crate::event::each_field;
+use crate::elements::each_field;
 use headwater_connector::Error;
 use headwater_formats::limits::SCHEMA_DEPTH_MAX;
 use headwater_formats::{Decimal, FormatError, Schema, SchemaBuilder, Type};
