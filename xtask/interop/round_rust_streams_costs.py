@@ -89,7 +89,7 @@ def a_large_store_with_scattered_keys() -> None:
         system = site.start("ours", "latest", "latest")
         wait_for(system, site.progress("latest", "input"), 5 * KEYS)
         io = dict(line.split(": ") for line in Path(f"/proc/{system.process.pid}/io").read_text().splitlines())
-        stored = sum(file.stat().st_blocks * 512 for file in site.folder.glob("state-*/*/*.state"))
+        stored = sum(file.stat().st_blocks * 512 for file in site.folder.glob("state-*/*/*_*.*"))
         say(f"figure: {cpu_seconds(system) / (5 * KEYS) * 1e6:.1f} µs of CPU a record, "
             f"{int(io['write_bytes']) >> 20} MiB written, files of {stored >> 20} MiB")
 

@@ -24,6 +24,7 @@ pub(super) struct Memory {
     accounts: AtomicUsize,
     fixed_bytes: AtomicUsize,
     evictable_bytes: AtomicUsize,
+    index_bytes: AtomicUsize,
 }
 
 impl Memory {
@@ -52,7 +53,8 @@ impl Memory {
     }
 
     pub fn used_bytes(&self) -> usize {
-        self.fixed_bytes.load(Relaxed) + self.evictable_bytes.load(Relaxed)
+        let parts = [&self.fixed_bytes, &self.evictable_bytes, &self.index_bytes];
+        parts.iter().map(|part| part.load(Relaxed)).sum()
     }
 
     pub fn check(&self) -> Result<(), StreamsError> {
@@ -97,6 +99,8 @@ pub(super) struct Usage {
     pub fixed_bytes: usize,
     /// These can go to a file.
     pub evictable_bytes: usize,
+    /// The indexes and Bloom filters of sorted runs. A store works without most of them, so they never stop an application.
+    pub index_bytes: usize,
 }
 
 impl Account {
@@ -107,14 +111,24 @@ impl Account {
 
     pub fn set(&mut self, usage: Usage) {
         let before = std::mem::replace(&mut self.usage, usage);
-        if before != usage {
-            self.memory
-                .fixed_bytes
-                .fetch_add(usage.fixed_bytes.wrapping_sub(before.fixed_bytes), Relaxed);
-            self.memory
-                .evictable_bytes
-                .fetch_add(usage.evictable_bytes.wrapping_sub(before.evictable_bytes), Relaxed);
-        }
+        let update = |total: &AtomicUsize, before: usize, now: usize| {
+            if before != now {
+                total.fetch_add(now.wrapping_sub(before), Relaxed);
+            }
+        };
+        update(&self.memory.fixed_bytes, before.fixed_bytes, usage.fixed_bytes);
+        update(&self.memory.evictable_bytes, before.evictable_bytes, usage.evictable_bytes);
+        update(&self.memory.index_bytes, before.index_bytes, usage.index_bytes);
+    }
+
+    /// All indexes share a quarter of the stores' free memory. An account gets the part that the others leave, and at least
+    /// the average. The others give that back only at their next save, so indexes can take up to a half.
+    pub fn index_bytes_max(&self) -> usize {
+        let memory = &self.memory;
+        let shared = memory.store_bytes().saturating_sub(memory.fixed_bytes.load(Relaxed)) / 4;
+        let others = memory.index_bytes.load(Relaxed).saturating_sub(self.usage.index_bytes);
+        let average = shared / memory.accounts.load(Relaxed).max(1);
+        average.clamp(shared.saturating_sub(others), (2 * shared).saturating_sub(others))
     }
 
     /// Over the limit, the accounts with at least the average make room.
@@ -131,5 +145,26 @@ impl Drop for Account {
     fn drop(&mut self) {
         self.set(Usage::default());
         self.memory.accounts.fetch_sub(1, Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn indexes_share_a_quarter_of_the_free_memory_and_stop_no_application() {
+        let memory = Arc::new(Memory::new(6_400, 1));
+        let [mut large, mut late] = [(); 2].map(|()| Account::new(&memory));
+        let indexes = |index_bytes| Usage { index_bytes, ..Usage::default() };
+        large.set(indexes(1_000));
+        assert_eq!((large.index_bytes_max(), late.index_bytes_max()), (1_000, 500));
+        late.set(indexes(300));
+        assert_eq!((large.index_bytes_max(), memory.used_bytes()), (700, 1_300));
+        late.set(indexes(1_900));
+        assert_eq!(large.index_bytes_max(), 100);
+        late.set(Usage { fixed_bytes: 4_000, ..Usage::default() });
+        assert_eq!(large.index_bytes_max(), 0);
+        assert!(memory.check().is_ok());
     }
 }

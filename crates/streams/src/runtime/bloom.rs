@@ -1,30 +1,52 @@
-//! A Bloom filter with one byte for each key. About 3 % of absent keys pass. Its bits are part of the state file's format.
+//! A blocked Bloom filter with 12 bits for each key. About 1 % of absent keys pass. Its bits are part of the state file's format.
+//!
+//! All bits of a key lie in one word, so a lookup costs one cache miss.
 
 use twox_hash::XxHash3_64;
 
-const PROBES: u64 = 4;
+const BITS_PER_KEY: usize = 12;
+const PROBES: u32 = 5;
+const WORD_BYTES: usize = size_of::<u64>();
 
 /// An empty filter lets all keys pass.
 #[derive(Default)]
 pub(crate) struct Bloom(pub Vec<u8>);
 
+/// The hash of a key. One serves all filters.
+#[derive(Clone, Copy)]
+pub(crate) struct KeyHash(u32);
+
+impl KeyHash {
+    pub fn of(key: &[u8]) -> Self {
+        Self(XxHash3_64::oneshot(key) as u32)
+    }
+
+    fn word(self, words: usize) -> usize {
+        ((u64::from(self.0) * words as u64) >> 32) as usize
+    }
+
+    fn mask(self) -> u64 {
+        let mixed = u64::from(self.0).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+        (1..=PROBES).fold(0, |mask, probe| mask | 1 << ((mixed >> (64 - 6 * probe)) % 64))
+    }
+}
+
 impl Bloom {
-    pub fn insert(&mut self, key: &[u8]) {
-        for (index, bit) in self.bits(key) {
-            self.0.get_mut(index).into_iter().for_each(|byte| *byte |= bit);
+    pub fn new(hashes: &[KeyHash]) -> Self {
+        let mut words = vec![[0; WORD_BYTES]; (hashes.len() * BITS_PER_KEY).div_ceil(64)];
+        for hash in hashes {
+            let index = hash.word(words.len());
+            if let Some(word) = words.get_mut(index) {
+                *word = (u64::from_le_bytes(*word) | hash.mask()).to_le_bytes();
+            }
         }
+        Self(words.into_flattened())
     }
 
-    pub fn may_contain(&self, key: &[u8]) -> bool {
-        self.bits(key).all(|(index, bit)| self.0.get(index).is_none_or(|byte| byte & bit != 0))
-    }
-
-    fn bits(&self, key: &[u8]) -> impl Iterator<Item = (usize, u8)> + use<> {
-        let (hash, bytes) = (XxHash3_64::oneshot(key), self.0.len() as u64);
-        (0..PROBES).map(move |probe| {
-            let place = hash.wrapping_add(probe * (hash >> 32)) & u64::from(u32::MAX);
-            (((place * bytes) >> 32) as usize, 1 << (place % 8))
-        })
+    pub fn may_contain(&self, hash: KeyHash) -> bool {
+        let (words, _) = self.0.as_chunks::<WORD_BYTES>();
+        let word = words.get(hash.word(words.len()));
+        word.is_none_or(|word| hash.mask() & !u64::from_le_bytes(*word) == 0)
     }
 }
 
@@ -34,10 +56,22 @@ mod tests {
 
     #[test]
     fn all_keys_pass_and_few_others() {
-        let mut filter = Bloom(vec![0; 1_000]);
-        (0..1_000_u32).for_each(|key| filter.insert(&key.to_be_bytes()));
-        let passes = |key: &u32| filter.may_contain(&key.to_be_bytes());
-        assert_eq!((0..1_000).filter(passes).count(), 1_000);
-        assert!((1_000..2_000).filter(passes).count() < 60);
+        let hashes = Vec::from_iter((0..20_000_u32).map(|key| KeyHash::of(&key.to_be_bytes())));
+        let (present, absent) = hashes.split_at(10_000);
+        let passes = |filter: &Bloom, hashes: &[KeyHash]| {
+            hashes.iter().filter(|hash| filter.may_contain(**hash)).count()
+        };
+        let filter = Bloom::new(present);
+        assert_eq!(passes(&filter, present), 10_000);
+        assert!(passes(&filter, absent) < 150, "{}", passes(&filter, absent));
+        assert_eq!(passes(&Bloom::default(), absent), 10_000);
+    }
+
+    /// With other bits, the filters in existing files would hide their keys.
+    #[test]
+    fn the_bits_are_those_of_format_3() {
+        let hashes = ["a", "b", "c", "d", "e", "f"].map(|key| KeyHash::of(key.as_bytes()));
+        let bytes = [169, 12, 4, 12, 83, 1, 194, 0, 32, 144, 72, 0, 0, 64, 32, 16];
+        assert_eq!(Bloom::new(&hashes).0, bytes);
     }
 }

@@ -13,6 +13,9 @@ type Value = Option<Box<[u8]>>;
 /// An entry's part of a node that is two thirds full, and the allocator's head of its value.
 const ENTRY_BYTES: usize = size_of::<(Key, Value)>() * 3 / 2 + 16;
 
+/// A key's place in the sort, and its hash for the Bloom filter.
+const SAVE_BYTES_PER_KEY: usize = size_of::<u64>() + size_of::<u32>();
+
 pub(crate) enum Memtable {
     /// For stores that operators do not scan.
     Hashed(Hashed),
@@ -36,6 +39,14 @@ impl Memtable {
         match self {
             Self::Hashed(hashed) => hashed.bytes(),
             Self::Ordered { bytes, .. } => *bytes,
+        }
+    }
+
+    /// The memory that a save needs beside [`Memtable::bytes`].
+    pub fn save_bytes(&self) -> usize {
+        match self {
+            Self::Hashed(hashed) => hashed.keys_count() * SAVE_BYTES_PER_KEY,
+            Self::Ordered { .. } => 0,
         }
     }
 
@@ -75,9 +86,7 @@ impl Memtable {
         from: &'a [u8],
     ) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> {
         let (mut hashed, mut ordered) = match self {
-            Self::Hashed(hashed) => {
-                (Some(hashed.unsaved().skip_while(move |(key, _)| *key < from)), Default::default())
-            }
+            Self::Hashed(hashed) => (Some(hashed.unsaved(from)), Default::default()),
             Self::Ordered { entries, .. } => {
                 (None, entries.range::<[u8], _>((Bound::Included(from), Bound::Unbounded)))
             }

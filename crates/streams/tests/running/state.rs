@@ -7,6 +7,7 @@ use crate::shop::{Instance, Shop, topology, until};
 use headwater_streams::{Streams, StreamsError, TaskPhase, Topology};
 use std::fs;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 
 /// Runs the shop for one more order in each city. Returns the records that task 1_0 has restored.
 async fn round(shop: &Shop, number: i64) -> u64 {
@@ -40,31 +41,71 @@ async fn a_sound_file_is_kept_and_any_other_is_rebuilt() {
     }
 }
 
+/// Removes all that 0.1.1 did not write from a state file with one store and no sorted runs.
+fn downgrade(path: &Path) {
+    use redb::ReadableTable;
+    let file = fs::File::options().read(true).write(true).open(path).unwrap();
+    let file = redb::Database::builder().create_with_backend(blocks::Blocks(file)).unwrap();
+    let write = file.begin_write().unwrap();
+    let table = redb::TableDefinition::<&str, &str>::new("/checkpoints");
+    assert_eq!(redb::ReadableTableMetadata::len(&write.open_table(table).unwrap()).unwrap(), 1);
+    write.delete_table(table).unwrap();
+    assert_eq!(write.list_tables().unwrap().count(), 2, "the offsets and the store");
+    let mut offsets =
+        write.open_table(redb::TableDefinition::<&str, i64>::new("/offsets")).unwrap();
+    let keys = offsets.iter().unwrap().map(|it| it.unwrap().0.value().to_owned());
+    let identity = keys.filter(|key| key.starts_with("3 ")).last().unwrap();
+    let time = offsets.remove(&*identity).unwrap().unwrap().value();
+    offsets.insert(&*identity.replacen('3', "1", 1), time).unwrap();
+    drop(offsets);
+    write.commit().unwrap();
+}
+
 #[tokio::test]
 async fn a_file_of_0_1_1_is_kept_and_gets_checkpoints() {
     let shop = Shop::open(&[]).await;
     round(&shop, 1).await;
     for number in [2, 3] {
-        let path = shop.folder.path().join("only/shop/1_0.state");
-        let file = fs::File::options().read(true).write(true).open(path).unwrap();
-        let file = redb::Database::builder().create_with_backend(blocks::Blocks(file)).unwrap();
-        let write = file.begin_write().unwrap();
-        let table = redb::TableDefinition::<&str, &str>::new("/checkpoints");
-        assert_eq!(redb::ReadableTableMetadata::len(&write.open_table(table).unwrap()).unwrap(), 1);
-        write.delete_table(table).unwrap();
-        {
-            use redb::ReadableTable;
-            let table = redb::TableDefinition::<&str, i64>::new("/offsets");
-            let mut offsets = write.open_table(table).unwrap();
-            let keys = offsets.iter().unwrap().map(|it| it.unwrap().0.value().to_owned());
-            let identity = keys.filter(|key| key.starts_with("2 ")).last().unwrap();
-            let time = offsets.remove(&*identity).unwrap().unwrap().value();
-            offsets.insert(&*identity.replacen('2', "1", 1), time).unwrap();
-        }
-        write.commit().unwrap();
-        drop(file);
+        downgrade(&shop.folder.path().join("only/shop/1_0.state"));
         assert_eq!(round(&shop, number).await, 0);
     }
+}
+
+#[tokio::test]
+async fn sorted_runs_continue_a_file_of_0_1_1_and_are_rebuilt_if_they_do_not_fit() {
+    let (shop, mut expected) = (Shop::open(&[]).await, String::new());
+    let keys = || (0..30).map(|key| key.to_string());
+    // Appends the text to the value of each key. Returns the count of restored records.
+    let mut append = async |text: &str| {
+        let mut topology = Topology::new("shop");
+        let orders = topology.stream::<String, String>("orders");
+        orders.group_by_key().reduce("texts", |old, new| format!("{old}{new}"));
+        let copy = Instance::start(topology, shop.config("only"));
+        shop.customer.send("orders", keys().map(|key| (key, text.to_owned()))).await;
+        expected += text;
+        until(async || shop.customer.is_consumed("orders").await).await;
+        for key in keys() {
+            until(async || {
+                let found = copy.handle.get::<String>("texts", &key).await;
+                found.map(|found| assert!(found.as_ref() == Some(&expected))).is_ok()
+            })
+            .await;
+        }
+        let restored: u64 = copy.handle.tasks().iter().map(|task| task.restored).sum();
+        copy.close().await;
+        restored
+    };
+    let runs = shop.folder.path().join("only/shop/0_0.runs");
+    append("a").await;
+    assert!(!runs.exists());
+    downgrade(&runs.with_extension("state"));
+    assert_eq!(append(&"b".repeat(70_000)).await, 0);
+    let old = fs::read(&runs).unwrap();
+    assert_eq!(append("c").await, 0);
+    fs::write(&runs, old).unwrap();
+    assert_ne!(append("d").await, 0);
+    fs::remove_file(&runs).unwrap();
+    assert_ne!(append("e").await, 0);
 }
 
 #[tokio::test]
@@ -122,8 +163,7 @@ async fn only_a_store_on_disk_may_be_larger_than_the_memory() {
     let copy = start(false);
     copy.has(2, TaskPhase::Running).await;
     // The files are open, so only the reads find this damage.
-    for path in
-        ["0_0", "0_1"].map(|task| shop.folder.path().join(format!("only/shop/{task}.state")))
+    for path in ["0_0", "0_1"].map(|task| shop.folder.path().join(format!("only/shop/{task}.runs")))
     {
         let (bytes, file) =
             (fs::read(&path).unwrap(), fs::File::options().write(true).open(path).unwrap());

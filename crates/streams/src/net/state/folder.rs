@@ -1,4 +1,4 @@
-//! The state folder of one application: its lock, the process id, and one file for each task.
+//! The state folder of one application: its lock, the process id, and the files of each task.
 
 use crate::net::StreamsError;
 use headwater_client::{Uuid, environment};
@@ -15,6 +15,7 @@ use std::time::{Duration, SystemTime};
 const DEFAULT_FOLDERS_MAX: usize = 256;
 
 const ENDING: &str = ".state";
+const RUN_ENDING: &str = ".runs";
 
 #[derive(Debug)]
 pub(crate) struct Folder {
@@ -90,9 +91,9 @@ impl Folder {
                 continue;
             };
             if entry.metadata()?.modified()?.elapsed().is_ok_and(|since| since >= age)
-                && let Some(_claim) = self.claim(name)
+                && let Some(claim) = self.claim(name)
             {
-                fs::remove_file(entry.path())?;
+                claim.delete_files()?;
             }
         }
         Ok(())
@@ -101,7 +102,21 @@ impl Folder {
 
 impl Claim {
     pub fn path(&self) -> Option<PathBuf> {
-        self.folder.locked.as_ref().map(|(path, _)| path.join(format!("{}{ENDING}", self.name)))
+        self.path_with(ENDING)
+    }
+
+    pub fn run_path(&self) -> Option<PathBuf> {
+        self.path_with(RUN_ENDING)
+    }
+
+    /// The state file goes last, because the cleanup finds a task by it.
+    pub fn delete_files(&self) -> io::Result<()> {
+        let paths = [self.run_path(), self.path()].into_iter().flatten();
+        paths.filter(|path| path.exists()).try_for_each(fs::remove_file)
+    }
+
+    fn path_with(&self, ending: &str) -> Option<PathBuf> {
+        self.folder.locked.as_ref().map(|(path, _)| path.join(format!("{}{ending}", self.name)))
     }
 }
 

@@ -1,4 +1,4 @@
-//! The stores of one task, and their file.
+//! The stores of one task, and their files.
 //!
 //! All changes go to memory. The owner saves them only between transactions, together with the offsets of the changelogs. So the
 //! file holds committed state alone. After an abort the owner drops the memory, and restores what the file lacks.
@@ -7,6 +7,8 @@ mod blocks;
 mod folder;
 mod leaders;
 mod restore;
+mod run;
+mod run_file;
 mod runs;
 mod store;
 mod transaction;
@@ -27,13 +29,14 @@ use crate::runtime::memtable::Memtable;
 use headwater_client::{TopicId, environment};
 use headwater_consumer::{Checkpoint, TopicIdentity, TopicPartition};
 use redb::{Database, ReadableDatabase, TableDefinition, TableError};
+use run_file::{FreeSpace, RunFile};
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use store::Store;
 
-/// The formats that this release reads. It writes the last one. Format 1 has no sorted runs.
-const FILE_FORMATS: [u32; 2] = [1, 2];
+/// The formats that this release reads. It writes the last one. Format 1 has no sorted runs, and no release wrote format 2.
+const FILE_FORMATS: [u32; 2] = [1, 3];
 
 /// Holds the next offset of each changelog, and under the file's identity the time at which the state was current. No store has this name.
 const OFFSETS: TableDefinition<'_, &str, i64> = TableDefinition::new("/offsets");
@@ -97,6 +100,7 @@ pub(super) struct State {
     stores: Vec<Entry>,
     pub changelogs: Vec<Changelog>,
     file: Option<Database>,
+    run_file: Arc<RunFile>,
     /// The formats, the cluster, the stores and the ids of their changelogs. A file with another identity is foreign.
     identity: String,
     saved_ms: i64,
@@ -111,7 +115,7 @@ pub(super) struct State {
     /// The stores have reached the ends of their changelogs once, so they lack only newer changes.
     pub has_caught_up: bool,
     account: Account,
-    /// The last field, so that the file is closed before another thread gets it.
+    /// The last field, so that the files are closed before another thread gets them.
     claim: Claim,
 }
 
@@ -136,6 +140,7 @@ impl State {
             stores: Vec::new(),
             changelogs: Vec::new(),
             file: None,
+            run_file: Arc::new(RunFile::new(claim.run_path())),
             identity: format!(
                 "{STORE_FORMAT} {} {} {partition:?}",
                 layout.cluster_id, application.id
@@ -242,6 +247,9 @@ impl State {
 
     /// Writes the changes to the file, and makes room if memory is short. All changes must be committed.
     pub fn save(&mut self) -> Result<(), StreamsError> {
+        if self.is_torn {
+            return Err(self.failed("an earlier save has failed"));
+        }
         if self.has_changes()
             && let Err(cause) = self.write()
         {
@@ -275,17 +283,14 @@ impl State {
         Ok(())
     }
 
-    /// Empties the stores and deletes their file.
+    /// Empties the stores and deletes their files.
     pub fn wipe(&mut self, reason: &str) -> Result<(), StreamsError> {
         let path = self.claim.path().unwrap_or_default();
         tracing::warn!(path = %path.display(), reason, "rebuilding the state from its changelogs");
         self.forget();
         (self.file, self.is_damaged) = (None, false);
-        if path.exists() {
-            std::fs::remove_file(path).map_err(|cause| self.failed(cause))
-        } else {
-            Ok(())
-        }
+        self.run_file = Arc::new(RunFile::new(self.claim.run_path()));
+        self.claim.delete_files().map_err(|cause| self.failed(cause))
     }
 
     fn forget(&mut self) {
@@ -310,19 +315,18 @@ impl State {
     }
 
     fn count_memory(&mut self) {
-        let bytes = |on_disk| {
-            self.stores
-                .iter()
-                .filter(|entry| entry.table.is_some() == on_disk)
-                .map(|entry| entry.store.memtable.bytes())
-                .sum()
-        };
         let pages = if self.file.is_some() { self.page_cache_bytes } else { 0 };
-        let filters: usize = self.stores.iter().map(|entry| entry.store.filter_bytes()).sum();
-        self.account.set(Usage {
-            evictable_bytes: bytes(true),
-            fixed_bytes: bytes(false) + pages + filters,
-        });
+        let mut usage = Usage { fixed_bytes: pages, ..Usage::default() };
+        for Entry { table, store, .. } in &self.stores {
+            match table {
+                Some(_) => {
+                    usage.evictable_bytes += store.memtable.bytes() + store.memtable.save_bytes();
+                }
+                None => usage.fixed_bytes += store.memtable.bytes(),
+            }
+            usage.index_bytes += store.runs.memory_bytes;
+        }
+        self.account.set(usage);
     }
 
     /// The first save creates the file.
@@ -361,24 +365,26 @@ impl State {
             };
             log.saved = log.next.unwrap_or(0);
         }
-        let filter_bytes = self.filter_bytes_max();
+        let index_bytes = self.index_bytes_max();
         for Entry { table, store, .. } in &mut self.stores {
             if let Some(name) = table {
-                store.attach(&read, name, filter_bytes)?;
+                store.attach(&read, &self.run_file, name, index_bytes)?;
             }
         }
+        self.count_memory();
         Ok(())
     }
 
     fn write(&mut self) -> Result<(), redb::Error> {
         let bytes: usize = self.stores.iter().map(|entry| entry.store.memtable.bytes()).sum();
         let write = transaction::begin(self.file()?)?;
-        let filter_bytes = self.filter_bytes_max();
+        let mut space = FreeSpace::new(&self.run_file, self.extents());
         for Entry { table, store, .. } in &mut self.stores {
             if let Some(name) = table {
-                store.save(&write, name, filter_bytes)?;
+                store.save(&write, &mut space, name)?;
             }
         }
+        space.sync()?;
         let mut offsets = write.open_table(OFFSETS)?;
         let [old, new] = self.identities();
         offsets.remove(&*old)?;
@@ -400,16 +406,24 @@ impl State {
             transaction::free_pages(self.file()?)?;
         }
         self.saved_ms = wall_ms();
-        self.load()
+        self.load()?;
+        self.run_file.truncate(self.extents())
+    }
+
+    fn extents(&self) -> impl Iterator<Item = u32> {
+        self.stores.iter().flat_map(|entry| entry.store.runs.extents())
     }
 
     fn identities(&self) -> [String; 2] {
         FILE_FORMATS.map(|format| format!("{format} {}", self.identity))
     }
 
-    /// For the Bloom filters of one store.
-    fn filter_bytes_max(&self) -> usize {
-        self.page_cache_bytes / self.stores.len().max(1)
+    /// For the indexes and Bloom filters of one store.
+    fn index_bytes_max(&self) -> usize {
+        let has_runs = |entry: &&Entry| {
+            entry.table.is_some() && matches!(entry.store.memtable, Memtable::Hashed(_))
+        };
+        self.account.index_bytes_max() / self.stores.iter().filter(has_runs).count().max(1)
     }
 
     fn failed(&self, cause: impl std::fmt::Display) -> StreamsError {

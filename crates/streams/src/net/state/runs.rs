@@ -1,73 +1,95 @@
-//! Sorted runs between a store's memory and its B-tree, as in a log-structured merge tree.
+//! The saved entries of a store that operators do not scan: a log-structured merge tree.
 //!
-//! A B-tree copies each page that a save touches, so scattered keys would rewrite the whole store each time.
-//! A run is a table of blocks, each under its last key. A block is a sequence of keys and values with their lengths.
+//! A B-tree copies each page that a save touches, so scattered keys would rewrite the whole store each time. Here a save adds
+//! a sorted run, and merges it only with runs of a similar size. A merge blocks the task, so the keys are split into ranges,
+//! the shards. Each shard has runs of its own, and no merge is larger than a shard.
 
-use crate::data::{Reader, put_sized};
-use crate::runtime::bloom::Bloom;
-use crate::runtime::hashed::Hashed;
-use redb::{Error, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, WriteTransaction};
-
-type Bytes = &'static [u8];
-
-/// A key with its value, or with `None` for a tombstone.
-pub(super) type Entry<'a> = (&'a [u8], Option<&'a [u8]>);
-
-/// For each run from the oldest: its bytes, its keys and its filter.
-type Index<'a> = TableDefinition<'a, u32, (u64, u64, Bytes)>;
-
-/// A block and its key fill one of redb's pages.
-const BLOCK_BYTES: usize = 4_050;
+use super::run::{Cursor, Entry, Run, Size, Writer};
+use super::run_file::{FreeSpace, RunFile};
+use crate::runtime::bloom::KeyHash;
+use redb::{Error, ReadTransaction, WriteTransaction};
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// A run is merged into the next one unless it is so many times larger.
 const SIZE_RATIO: u64 = 2;
 
-struct Run {
-    blocks: ReadOnlyTable<Bytes, Bytes>,
-    bytes: u64,
-    keys: u64,
-    filter: Bloom,
+/// A save may always merge so many old bytes for each new one. That is more than the merges need on average.
+const MERGE_RATIO: u64 = 8;
+
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    /// A run of twice this size is split into shards of this size.
+    pub shard_bytes: u64,
+    /// A save postpones further merges when it has exceeded [`MERGE_RATIO`] by so many bytes.
+    pub merge_bytes: u64,
 }
 
-/// The oldest run comes first.
+pub(super) const LIMITS: Limits = Limits { shard_bytes: 32 << 20, merge_bytes: 256 << 20 };
+
+/// It has the keys from its start to that of the next shard. The first shard also has all smaller keys.
+struct Shard {
+    start: Vec<u8>,
+    /// The oldest comes first.
+    runs: Vec<Run>,
+}
+
+/// A store without runs acts as if it had this shard.
+static NO_RUNS: Shard = Shard { start: Vec::new(), runs: Vec::new() };
+
 #[derive(Default)]
-pub(super) struct Runs(Vec<Run>);
+pub(super) struct Runs {
+    /// In the order of their keys.
+    shards: Vec<Shard>,
+    /// The size of the roots, the filters and the index blocks in memory.
+    pub memory_bytes: usize,
+}
 
 impl Runs {
-    /// Loads the filters of the newest runs, up to `filter_bytes` in all.
+    /// Loads filters and then index blocks, up to `cache_bytes` in all. Small runs come first, as each filter spares the same reads.
     pub fn open(
         read: &ReadTransaction,
+        file: &Arc<RunFile>,
         store: &str,
-        mut filter_bytes: usize,
+        cache_bytes: usize,
     ) -> Result<Self, Error> {
-        let index = match read.open_table(Index::new(&index_name(store))) {
-            Err(TableError::TableDoesNotExist(_)) => return Ok(Self::default()),
-            index => index?,
-        };
-        let mut runs = Vec::new();
-        for entry in index.range::<u32>(..)?.rev() {
-            let (number, facts) = entry?;
-            let (bytes, keys, filter) = facts.value();
-            let filter = if filter.len() <= filter_bytes { filter.to_vec() } else { Vec::new() };
-            filter_bytes -= filter.len();
-            let blocks = read.open_table(TableDefinition::new(&run_name(store, number.value())))?;
-            runs.insert(0, Run { blocks, bytes, keys, filter: Bloom(filter) });
+        let mut shards = BTreeMap::<_, Vec<_>>::new();
+        for (start, run) in Run::open_all(read, file, store)? {
+            shards.entry(start).or_default().push(run);
         }
-        Ok(Self(runs))
+        let mut by_size: Vec<_> = shards.values_mut().flatten().collect();
+        by_size.sort_by_key(|run| run.filter_bytes());
+        let mut free_bytes = cache_bytes;
+        let mut reserve =
+            |bytes| free_bytes.checked_sub(bytes).map(|rest| free_bytes = rest).is_some();
+        by_size
+            .iter_mut()
+            .filter(|run| reserve(run.filter_bytes()))
+            .try_for_each(|run| run.load_filter())?;
+        by_size
+            .iter_mut()
+            .filter(|run| reserve(run.index_bytes()))
+            .try_for_each(|run| run.load_index())?;
+        let root_bytes: usize = by_size.iter().map(|run| run.root_bytes()).sum();
+        let memory_bytes = root_bytes + (cache_bytes - free_bytes);
+        let shards = shards.into_iter().map(|(start, runs)| Shard { start, runs }).collect();
+        Ok(Self { shards, memory_bytes })
     }
 
-    pub fn bytes(&self) -> u64 {
-        self.0.iter().map(|run| run.bytes).sum()
+    pub fn is_empty(&self) -> bool {
+        self.shards.is_empty()
     }
 
-    pub fn filter_bytes(&self) -> usize {
-        self.0.iter().map(|run| run.filter.0.len()).sum()
+    pub fn extents(&self) -> impl Iterator<Item = u32> {
+        self.all().flat_map(|run| &run.extents).copied()
     }
 
     /// Appends the newest value. Gives `Some(false)` for a tombstone, and `None` if no run has the key.
     pub fn get(&self, key: &[u8], value: &mut Vec<u8>) -> Result<Option<bool>, Error> {
-        for run in self.0.iter().rev().filter(|run| run.filter.may_contain(key)) {
-            if let Some((_, found)) = Cursor::at(run, key)?.entry().filter(|it| it.0 == key) {
+        let Some(shard) = self.shards.get(self.index_of(key)) else { return Ok(None) };
+        let hash = KeyHash::of(key);
+        for run in shard.runs.iter().rev().filter(|run| run.filter.may_contain(hash)) {
+            if let Some((_, found)) = run.seek(key)?.entry().filter(|it| it.0 == key) {
                 value.extend_from_slice(found.unwrap_or_default());
                 return Ok(Some(found.is_some()));
             }
@@ -82,124 +104,132 @@ impl Runs {
         newer: impl Iterator<Item = Entry<'a>>,
         mut visit: impl FnMut(Entry<'_>) -> Result<bool, Error>,
     ) -> Result<bool, Error> {
-        let cursors = self.0.iter().rev().map(|run| Cursor::at(run, from));
-        let mut cursors = cursors.collect::<Result<Vec<_>, _>>()?;
-        let (mut newer, mut key) = (newer.peekable(), Vec::new());
-        loop {
-            let saved = cursors.iter().filter_map(Cursor::entry).min_by_key(|it| it.0);
-            let new = newer.next_if(|new| saved.is_none_or(|saved| new.0 <= saved.0));
-            let Some(entry) = new.or(saved) else { return Ok(true) };
-            if !visit(entry)? {
+        let mut newer = newer.peekable();
+        for (shard, end) in self.shards_from(from) {
+            let newer = std::iter::from_fn(|| newer.next_if(|it| is_before(it.0, end)));
+            if !merge(&shard.runs, from, newer, &mut visit)? {
                 return Ok(false);
             }
-            if saved.is_some_and(|saved| saved.0 == entry.0) {
-                entry.0.clone_into(&mut key);
-                for cursor in &mut cursors {
-                    cursor.skip_while(|other| *other == *key)?;
-                }
-            }
         }
+        Ok(true)
     }
 
-    /// Writes the unsaved entries as a new run, merged with the runs that are not much larger.
-    pub fn add(
-        mut self,
+    /// Writes ascending entries as one new run of each shard, merged with some of its runs.
+    pub fn add<'a>(
+        &self,
         write: &WriteTransaction,
+        space: &mut FreeSpace<'_>,
         store: &str,
-        memtable: &Hashed,
-        filter_bytes_max: usize,
+        mut entries: impl Iterator<Item = Entry<'a>> + Clone,
+        limits: Limits,
     ) -> Result<(), Error> {
-        let (mut bytes, mut keys) = memtable
-            .unsaved_unsorted()
-            .fold((0, 0), |(bytes, keys), it| (bytes + size(&it) as u64, keys + 1));
-        if keys == 0 {
-            return Ok(());
+        let mut writer = self.writer(write, space, store);
+        let (mut allowed_bytes, mut merged_bytes) = (limits.merge_bytes, 0);
+        for (shard, end) in self.shards_from(&[]) {
+            let own = entries.clone().take_while(|it| is_before(it.0, end));
+            let new = own.fold(Size::default(), Size::with);
+            let own_bytes = new.bytes * MERGE_RATIO;
+            let bytes_max = if merged_bytes < allowed_bytes { u64::MAX } else { own_bytes };
+            let merged = shard.runs_to_merge(new, bytes_max);
+            allowed_bytes += own_bytes;
+            merged_bytes += merged.iter().map(|run| run.size.bytes).sum::<u64>();
+            let largest = merged.iter().map(|run| run.size.bytes).fold(new.bytes, u64::max);
+            let is_split = largest >= 2 * limits.shard_bytes;
+            let shard_bytes = if is_split { limits.shard_bytes } else { u64::MAX };
+            merge(merged, &[], entries.by_ref().take(new.keys as usize), |entry| {
+                match merged.len() == shard.runs.len() {
+                    true => writer.push_to_new_shard(entry, shard_bytes)?,
+                    false => writer.push(&shard.start, entry)?,
+                }
+                Ok(true)
+            })?;
+            writer.finish_run()?;
+            merged.iter().try_for_each(|run| run.delete(write, store))?;
         }
-        let mut merged = Self::default();
-        while let Some(run) = self.0.pop_if(|run| run.bytes < bytes * SIZE_RATIO) {
-            (bytes, keys) = (bytes + run.bytes, keys + run.keys);
-            merged.0.insert(0, run);
-        }
-        let number = self.0.len() as u32;
-        merged.delete(write, store, number)?;
-        let name = run_name(store, number);
-        let mut blocks = write.open_table(TableDefinition::<Bytes, Bytes>::new(&name))?;
-        let mut filter = Bloom(vec![0; filter_bytes_max.min(keys as usize)]);
-        let (mut block, mut last, mut bytes, mut keys) = (Vec::new(), Vec::new(), 0, 0);
-        merged.scan(&[], memtable.unsaved(), |entry @ (key, value)| {
-            if !block.is_empty() && block.len() + size(&entry) + key.len() > BLOCK_BYTES {
-                blocks.insert(last.as_slice(), block.as_slice())?;
-                block.clear();
+        Ok(())
+    }
+
+    /// Its runs are newer than all of these.
+    pub fn writer<'a, 'f>(
+        &self,
+        write: &'a WriteTransaction,
+        space: &'a mut FreeSpace<'f>,
+        store: &'a str,
+    ) -> Writer<'a, 'f> {
+        Writer::new(write, space, store, self.all().map(|run| run.id + 1).max().unwrap_or(0))
+    }
+
+    /// The runs stay readable until the next save.
+    pub fn delete(&self, write: &WriteTransaction, store: &str) -> Result<(), Error> {
+        self.all().try_for_each(|run| run.delete(write, store))
+    }
+
+    fn all(&self) -> impl Iterator<Item = &Run> {
+        self.shards.iter().flat_map(|shard| &shard.runs)
+    }
+
+    fn index_of(&self, key: &[u8]) -> usize {
+        self.shards.partition_point(|shard| *shard.start <= *key).saturating_sub(1)
+    }
+
+    /// The shard of this key and all later ones, each with its end.
+    fn shards_from(&self, key: &[u8]) -> impl Iterator<Item = (&Shard, Option<&[u8]>)> {
+        (self.index_of(key)..self.shards.len().max(1)).map(|index| {
+            (
+                self.shards.get(index).unwrap_or(&NO_RUNS),
+                self.shards.get(index + 1).map(|next| &*next.start),
+            )
+        })
+    }
+}
+
+impl Shard {
+    /// The newest runs, with at most `bytes_max` together.
+    fn runs_to_merge(&self, new: Size, bytes_max: u64) -> &[Run] {
+        let sizes = || self.runs.iter().rev().map(|run| run.size);
+        let (keys, tombstones) = sizes()
+            .fold((new.keys, new.tombstones), |sum, it| (sum.0 + it.keys, sum.1 + it.tombstones));
+        // Tombstones are small, so their size would not bring about the merge that frees their rows.
+        let is_half_deleted = 2 * tombstones > keys - tombstones;
+        let mut bytes = 0;
+        let merged = sizes().take_while(|size| {
+            let is_similar = size.bytes < (new.bytes + bytes) * SIZE_RATIO;
+            bytes += size.bytes;
+            (is_similar || is_half_deleted) && bytes <= bytes_max
+        });
+        self.runs.split_at(self.runs.len() - merged.count()).1
+    }
+}
+
+fn is_before(key: &[u8], end: Option<&[u8]>) -> bool {
+    end.is_none_or(|end| key < end)
+}
+
+/// Like [`Runs::scan`], for runs of one shard.
+fn merge<'a>(
+    runs: &[Run],
+    from: &[u8],
+    newer: impl Iterator<Item = Entry<'a>>,
+    mut visit: impl FnMut(Entry<'_>) -> Result<bool, Error>,
+) -> Result<bool, Error> {
+    let mut cursors = runs.iter().rev().map(|run| run.seek(from)).collect::<Result<Vec<_>, _>>()?;
+    let (mut newer, mut key) = (newer.peekable(), Vec::new());
+    loop {
+        let saved = cursors.iter().filter_map(Cursor::entry).min_by_key(|it| it.0);
+        let mut is_hidden = false;
+        while let Some(new) = newer.next_if(|new| saved.is_none_or(|saved| new.0 <= saved.0)) {
+            is_hidden = saved.is_some_and(|saved| saved.0 == new.0);
+            if !visit(new)? {
+                return Ok(false);
             }
-            put_sized(&mut block, Some(key));
-            put_sized(&mut block, value);
-            key.clone_into(&mut last);
-            filter.insert(key);
-            (bytes, keys) = (bytes + size(&entry) as u64, keys + 1);
-            Ok(true)
-        })?;
-        blocks.insert(last.as_slice(), block.as_slice())?;
-        write
-            .open_table(Index::new(&index_name(store)))?
-            .insert(number, (bytes, keys, filter.0.as_slice()))?;
-        Ok(())
-    }
-
-    /// Deletes these runs, whose numbers begin at `first`. They stay readable until they are dropped.
-    pub fn delete(&self, write: &WriteTransaction, store: &str, first: u32) -> Result<(), Error> {
-        for number in (first..).take(self.0.len()) {
-            write.delete_table(TableDefinition::<Bytes, Bytes>::new(&run_name(store, number)))?;
-            write.open_table(Index::new(&index_name(store)))?.remove(number)?;
         }
-        Ok(())
-    }
-}
-
-fn index_name(store: &str) -> String {
-    format!("/runs/{store}")
-}
-
-fn run_name(store: &str, number: u32) -> String {
-    format!("/runs/{store}/{number}")
-}
-
-fn size((key, value): &Entry<'_>) -> usize {
-    2 * size_of::<i32>() + key.len() + value.map_or(0, <[u8]>::len)
-}
-
-/// A position in a run.
-struct Cursor {
-    blocks: redb::Range<'static, Bytes, Bytes>,
-    /// `None` at the end.
-    block: Option<redb::AccessGuard<'static, Bytes>>,
-    offset: usize,
-}
-
-impl Cursor {
-    fn at(run: &Run, key: &[u8]) -> Result<Self, Error> {
-        let mut cursor = Self { blocks: run.blocks.range(key..)?, block: None, offset: 0 };
-        cursor.next_block()?;
-        cursor.skip_while(|other| other < key)?;
-        Ok(cursor)
-    }
-
-    fn entry(&self) -> Option<Entry<'_>> {
-        let mut reader = Reader(self.block.as_ref()?.value().get(self.offset..)?);
-        Some((reader.sized().ok()??, reader.sized().ok()?))
-    }
-
-    fn skip_while(&mut self, is_passed: impl Fn(&[u8]) -> bool) -> Result<(), Error> {
-        while let Some(bytes) = self.entry().filter(|it| is_passed(it.0)).as_ref().map(size) {
-            self.offset += bytes;
-            if self.block.as_ref().is_some_and(|block| self.offset == block.value().len()) {
-                self.next_block()?;
-            }
+        let Some(saved) = saved else { return Ok(true) };
+        if !is_hidden && !visit(saved)? {
+            return Ok(false);
         }
-        Ok(())
-    }
-
-    fn next_block(&mut self) -> Result<(), Error> {
-        (self.block, self.offset) = (self.blocks.next().transpose()?.map(|it| it.1), 0);
-        Ok(())
+        saved.0.clone_into(&mut key);
+        for cursor in &mut cursors {
+            cursor.skip_while(|other| *other == *key)?;
+        }
     }
 }

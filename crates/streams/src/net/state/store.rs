@@ -1,19 +1,25 @@
-//! One store of one task: a table in memory, above sorted runs and a B-tree in the task's file.
+//! One store of one task: a table in memory, above sorted runs or a B-tree in the task's files.
+//!
+//! A store that operators scan has a B-tree, because each scan would have to search all runs. The others begin with a B-tree too,
+//! which is all that 0.1.1 had. Their first large save converts it to runs.
 
-use super::runs::{Entry, Runs};
+use super::run::Entry;
+use super::run_file::{FreeSpace, RunFile};
+use super::runs::{LIMITS, Limits, Runs};
 use crate::StoreError;
 use crate::core::ByteStore;
 use crate::runtime::memtable::Memtable;
-use redb::{Error, ReadOnlyTable, ReadTransaction, TableDefinition, WriteTransaction};
-use std::ops::Range;
+use redb::{Error, ReadOnlyTable, ReadTransaction, TableDefinition, TableError, WriteTransaction};
+use std::sync::Arc;
 
 type Bytes = &'static [u8];
+type Tree<'a> = TableDefinition<'a, Bytes, Bytes>;
 
 /// Scans may pass over so many tombstones before the store wants to be saved. A store that serves as a queue has many.
 const SKIPS_MAX: u64 = 1_000_000;
 
-/// Changes of this total size wait in sorted runs. The upper limit bounds the time of their move to the B-tree.
-const RUNS_BYTES: Range<u64> = 256 << 10..256 << 20;
+/// A smaller memtable is not worth a run file.
+const RUNS_BYTES_MIN: usize = 256 << 10;
 
 /// The entries in the B-tree.
 struct Saved {
@@ -25,14 +31,15 @@ struct Saved {
 
 pub(super) struct Store {
     pub memtable: Memtable,
-    runs: Runs,
-    runs_bytes: Range<u64>,
+    pub runs: Runs,
+    runs_bytes_min: usize,
+    limits: Limits,
     /// `None` if the B-tree has no entries.
     saved: Option<Saved>,
     expired_below: Vec<u8>,
     skips: u64,
     pub has_changes: bool,
-    /// Whether a read of the file has failed.
+    /// Whether a read of the files has failed.
     pub is_damaged: bool,
 }
 
@@ -41,7 +48,8 @@ impl Store {
         Self {
             memtable,
             runs: Runs::default(),
-            runs_bytes: RUNS_BYTES,
+            runs_bytes_min: RUNS_BYTES_MIN,
+            limits: LIMITS,
             saved: None,
             expired_below: Vec::new(),
             skips: 0,
@@ -54,18 +62,18 @@ impl Store {
         self.skips > SKIPS_MAX
     }
 
-    pub fn filter_bytes(&self) -> usize {
-        self.runs.filter_bytes()
-    }
-
     pub fn attach(
         &mut self,
         read: &ReadTransaction,
+        run_file: &Arc<RunFile>,
         name: &str,
-        filter_bytes: usize,
+        index_bytes: usize,
     ) -> Result<(), Error> {
-        self.runs = Runs::open(read, name, filter_bytes)?;
-        let table = read.open_table(TableDefinition::<Bytes, Bytes>::new(name))?;
+        self.runs = Runs::open(read, run_file, name, index_bytes)?;
+        let table = match read.open_table(Tree::new(name)) {
+            Err(TableError::TableDoesNotExist(_)) => return Ok(()),
+            table => table?,
+        };
         let mut keys =
             table.range::<&[u8]>(..)?.rev().map(|entry| entry.map(|(key, _)| key.value().to_vec()));
         let last = keys.next().transpose()?;
@@ -74,42 +82,62 @@ impl Store {
         Ok(())
     }
 
-    /// Writes all changes. The caller commits them, and attaches the new table.
+    /// Writes all changes. The caller syncs and commits them, and then attaches the store again.
     pub fn save(
         &mut self,
         write: &WriteTransaction,
+        space: &mut FreeSpace<'_>,
         name: &str,
-        filter_bytes: usize,
     ) -> Result<(), Error> {
-        let mut table = write.open_table(TableDefinition::<Bytes, Bytes>::new(name))?;
-        let has_many_tombstones = self.wants_saving();
+        match &self.memtable {
+            Memtable::Hashed(hashed)
+                if !self.runs.is_empty() || hashed.bytes() >= self.runs_bytes_min =>
+            {
+                match self.saved {
+                    Some(_) => self.convert_to_runs(write, space, name)?,
+                    None => self.runs.add(write, space, name, hashed.unsaved(&[]), self.limits)?,
+                }
+            }
+            _ => self.save_to_tree(write, name)?,
+        }
+        // An open reader would keep the replaced pages allocated.
+        (self.runs, self.saved) = (Runs::default(), None);
         (self.skips, self.has_changes) = (0, false);
-        if let Some(saved) = self.saved.take() {
+        self.memtable.mark_saved();
+        Ok(())
+    }
+
+    fn save_to_tree(&self, write: &WriteTransaction, name: &str) -> Result<(), Error> {
+        let mut table = write.open_table(Tree::new(name))?;
+        if let Some(saved) = &self.saved {
             for entry in saved.table.range(..&*self.expired_below)? {
                 table.remove(entry?.0.value())?;
             }
         }
-        let runs = std::mem::take(&mut self.runs);
-        let bytes = runs.bytes() + self.memtable.bytes() as u64;
-        // Operators scan the other stores, and each scan would have to search all runs.
-        if let Memtable::Hashed(hashed) = &self.memtable
-            && !has_many_tombstones
-            && bytes >= self.runs_bytes.start
-            && runs.bytes() < self.runs_bytes.end
-        {
-            runs.add(write, name, hashed, filter_bytes)?;
-        } else {
-            runs.scan(&[], self.memtable.unsaved(&[]), |(key, value)| {
-                match value {
-                    Some(value) => table.insert(key, value)?,
-                    None => table.remove(key)?,
-                };
-                Ok(true)
-            })?;
-            runs.delete(write, name, 0)?;
-        }
-        self.memtable.mark_saved();
-        Ok(())
+        self.runs.scan(&[], self.memtable.unsaved(&[]), |(key, value)| {
+            match value {
+                Some(value) => table.insert(key, value)?,
+                None => table.remove(key)?,
+            };
+            Ok(true)
+        })?;
+        self.runs.delete(write, name)
+    }
+
+    fn convert_to_runs(
+        &self,
+        write: &WriteTransaction,
+        space: &mut FreeSpace<'_>,
+        name: &str,
+    ) -> Result<(), Error> {
+        tracing::info!(store = name, "converting the store to sorted runs");
+        let mut writer = self.runs.writer(write, space, name);
+        self.merge(&[], None, |entry| {
+            writer.push_to_new_shard(entry, self.limits.shard_bytes).map(|()| true)
+        })?;
+        writer.finish_run()?;
+        write.delete_table(Tree::new(name))?;
+        self.runs.delete(write, name)
     }
 
     /// The saved entries, unless it is certain that none has `from <= key <= to`.
@@ -133,10 +161,10 @@ impl Store {
 
     /// The visitor must end the scan at `to`.
     fn merge(
-        &mut self,
+        &self,
         from: &[u8],
         to: Option<&[u8]>,
-        mut visit: impl FnMut(&[u8], Option<&[u8]>) -> bool,
+        mut visit: impl FnMut(Entry<'_>) -> Result<bool, Error>,
     ) -> Result<(), Error> {
         let older = self.saved_within(from, to).map(|table| table.range(from..)).transpose()?;
         let mut older = older.map(Iterator::peekable);
@@ -149,11 +177,11 @@ impl Store {
                 })
             {
                 let (key, value) = entry?;
-                if end != Some(key.value()) && !visit(key.value(), Some(value.value())) {
+                if end != Some(key.value()) && !visit((key.value(), Some(value.value())))? {
                     return Ok(false);
                 }
             }
-            Ok(new.is_some_and(|(key, value)| visit(key, value)))
+            new.map_or(Ok(false), &mut visit)
         };
         if self.runs.scan(from, self.memtable.unsaved(from), |new| visit_up_to(Some(new)))? {
             visit_up_to(None)?;
@@ -199,9 +227,9 @@ impl ByteStore for Store {
         visit: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<(), StoreError> {
         let mut skips = 0;
-        let outcome = self.merge(from, to, |key, value| {
+        let outcome = self.merge(from, to, |(key, value)| {
             skips += u64::from(value.is_none());
-            to.is_none_or(|to| key < to) && value.is_none_or(|value| visit(key, value))
+            Ok(to.is_none_or(|to| key < to) && value.is_none_or(|value| visit(key, value)))
         });
         self.skips += skips;
         outcome.map_err(|cause| self.damaged(&cause))
@@ -215,102 +243,4 @@ impl ByteStore for Store {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::core::MemoryStore;
-    use crate::runtime::hashed::Hashed;
-    use headwater_types::SplitMix64;
-    use redb::{Database, ReadableDatabase};
-
-    fn save(store: &mut Store, file: &Database) {
-        let write = file.begin_write().unwrap();
-        store.save(&write, "store", 100).unwrap();
-        write.commit().unwrap();
-        store.attach(&file.begin_read().unwrap(), "store", 100).unwrap();
-    }
-
-    #[test]
-    fn a_store_that_is_saved_and_evicted_reads_like_a_plain_map() {
-        let hashed = || Memtable::Hashed(Hashed::new(1));
-        for (memtable, runs_bytes, interval) in [
-            (Memtable::ordered(), RUNS_BYTES, 400),
-            (hashed(), RUNS_BYTES, 400),
-            (hashed(), 0..50_000, 20),
-        ] {
-            let file = Database::builder()
-                .create_with_backend(redb::backends::InMemoryBackend::new())
-                .unwrap();
-            let (mut store, mut plain, mut random) = (
-                Store { runs_bytes, ..Store::new(memtable) },
-                MemoryStore::default(),
-                SplitMix64::new(7),
-            );
-            let mut bytes =
-                |most: u64| vec![(random.draw() % 4) as u8; (random.draw() % most) as usize];
-            for step in 1..3000 {
-                let (key, value, from) = (bytes(40), bytes(900), bytes(40));
-                let seen = [&mut store as &mut dyn ByteStore, &mut plain].map(|store| {
-                    let (mut got, mut scanned) = (Vec::new(), Vec::new());
-                    store.put(&key, (step % 3 > 0).then_some(&value)).unwrap();
-                    let mut visit = |key: &[u8], value: &[u8]| {
-                        scanned.push((key.to_vec(), value.to_vec()));
-                        scanned.len() < 4
-                    };
-                    store.scan(&from, (key > from).then_some(&key), &mut visit).unwrap();
-                    (store.get(&from, &mut got).unwrap(), got, scanned)
-                });
-                assert_eq!(seen[0], seen[1], "step {step}");
-                if step % interval == 0 {
-                    save(&mut store, &file);
-                }
-                if step % (2 * interval) == 0 {
-                    store.memtable.clear();
-                }
-            }
-        }
-    }
-
-    #[test]
-    fn a_save_of_scattered_keys_does_not_rewrite_the_store() {
-        let file = Database::builder()
-            .create_with_backend(redb::backends::InMemoryBackend::new())
-            .unwrap();
-        let mut store = Store::new(Memtable::Hashed(Hashed::new(1)));
-        let [first, second] = [1, 10].map(|step| {
-            // An open reader keeps the replaced pages allocated.
-            let _reader = file.begin_read().unwrap();
-            for key in (0..10_000_u32).step_by(step) {
-                store.put(&key.to_be_bytes(), Some(&[step as u8; 100])).unwrap();
-            }
-            save(&mut store, &file);
-            file.begin_write().unwrap().stats().unwrap().allocated_pages()
-        });
-        assert!(first < 350 && second < first * 5 / 4, "{first} pages have become {second}");
-    }
-
-    #[test]
-    fn a_save_deletes_expired_entries_and_all_ranges_find_the_others() {
-        let file = Database::builder()
-            .create_with_backend(redb::backends::InMemoryBackend::new())
-            .unwrap();
-        let mut store = Store::new(Memtable::ordered());
-        [1, 2, 3, 6].iter().for_each(|key| store.put(&[*key], Some(&[])).unwrap());
-        save(&mut store, &file);
-        store.expire(&[2]).unwrap();
-        save(&mut store, &file);
-        store.put(&[4], Some(&[])).unwrap();
-        let keys = [2, 3, 4, 6];
-        for from in 0..8 {
-            assert_eq!(store.get(&[from], &mut Vec::new()).unwrap(), keys.contains(&from));
-            for to in from + 1..9 {
-                let mut found = Vec::new();
-                let mut visit = |key: &[u8], _: &[u8]| {
-                    found.push(key[0]);
-                    true
-                };
-                store.scan(&[from], Some(&[to]), &mut visit).unwrap();
-                assert_eq!(found, Vec::from_iter((from..to).filter(|key| keys.contains(key))));
-            }
-        }
-    }
-}
+mod tests;
