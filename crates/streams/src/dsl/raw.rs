@@ -2,9 +2,9 @@
 
 use super::{Place, Stream, Topology};
 use crate::data::{Header, Item, RawRecord};
-use crate::error::{BoxError, TaskError};
-use crate::graph::{Node, Role, Step, step};
-use crate::task::Route;
+use crate::error::{BoxError, Flow, TaskError};
+use crate::graph::{Node, Role, Step, step, wrong_type};
+use crate::task::{Cx, Route};
 use std::sync::Arc;
 
 /// A record as its topic holds it, for [`Topology::raw_stream`].
@@ -47,6 +47,31 @@ pub struct Draft<'a> {
     pub timestamp: i64,
     /// Whether a record without a key keeps the number of its partition, and so its order.
     pub keeps_partition: bool,
+}
+
+impl<'a> Draft<'a> {
+    #[inline]
+    fn new(key: &'a mut Vec<u8>, value: &'a mut Vec<u8>, timestamp: i64) -> Self {
+        Self {
+            key,
+            value,
+            has_key: false,
+            has_value: false,
+            suffix_bytes: 0,
+            timestamp,
+            keeps_partition: false,
+        }
+    }
+
+    #[inline]
+    fn send(&self, cx: &mut Cx<'_>, topic: usize) {
+        let key = self.has_key.then_some(self.key.as_slice());
+        let value = self.has_value.then_some(self.value.as_slice());
+        let keyless =
+            if self.keeps_partition { Route::Own(cx.state.partition) } else { Route::Any };
+        let route = route(key, self.suffix_bytes).unwrap_or(keyless);
+        cx.at(self.timestamp).send_to(topic, route, key, value);
+    }
 }
 
 impl Topology {
@@ -124,6 +149,40 @@ impl Topology {
         }
         Stream::new(self.source(topic, node))
     }
+
+    /// Offers each record of a [raw source](Self::raw_source) to `write` before the source's operators get it.
+    ///
+    /// `write` gives true if it has filled a record for `sink`, and false if the record has no result. With `None` the
+    /// operators get the record. Each task has its own `S`.
+    #[doc(hidden)]
+    pub fn shortcut<S: Default + Send + 'static>(
+        &mut self,
+        source: &str,
+        sink: &str,
+        write: impl Fn(&mut S, SourceRecord<'_>, &mut Draft<'_>) -> Option<bool> + Send + Sync + 'static,
+    ) {
+        let mut graph = self.0.graph();
+        let (role, sink) = (Role::Source(graph.external_topic(source)), graph.external_topic(sink));
+        let Some(node) = graph.nodes.iter_mut().find(|node| node.role == role) else { return };
+        let Some(operators) = node.step.take() else { return };
+        node.step = Some(Arc::new(move |cx, input| {
+            let is_done = cx.with_buffers(|cx, [key, value]| -> Flow<bool> {
+                let mut draft = Draft::new(key, value, cx.time);
+                let (partition, offset) = (cx.state.partition, cx.origin.offset);
+                let RawRecord { key, value, timestamp, headers } = cx.origin.record;
+                let record = SourceRecord { key, value, timestamp, headers, partition, offset };
+                let own = cx.slot().get_or_insert_with(|| Box::new(S::default()));
+                let own = own.downcast_mut().ok_or_else(wrong_type)?;
+                let Some(has_result) = write(own, record, &mut draft) else { return Ok(false) };
+                cx.accept(timestamp)?;
+                if has_result {
+                    draft.send(cx, sink);
+                }
+                Ok(true)
+            })?;
+            if is_done { Ok(()) } else { operators(cx, input) }
+        }));
+    }
 }
 
 impl<K: Item, V: Item> Stream<K, V> {
@@ -187,24 +246,11 @@ fn send_draft<K: Item, V: Item>(
 ) -> Step {
     step(move |cx, pair: (K, V)| {
         cx.with_buffers(|cx, [key, value]| {
-            let mut draft = Draft {
-                key,
-                value,
-                has_key: false,
-                has_value: false,
-                suffix_bytes: 0,
-                timestamp: cx.time,
-                keeps_partition: false,
-            };
+            let mut draft = Draft::new(key, value, cx.time);
             if !write(pair.0, pair.1, &mut draft).map_err(TaskError::returned)? {
                 return cx.drop_record();
             }
-            let key = draft.has_key.then_some(draft.key.as_slice());
-            let value = draft.has_value.then_some(draft.value.as_slice());
-            let keyless =
-                if draft.keeps_partition { Route::Own(cx.state.partition) } else { Route::Any };
-            let route = route(key, draft.suffix_bytes).unwrap_or(keyless);
-            cx.at(draft.timestamp).send_to(topic, route, key, value);
+            draft.send(cx, topic);
             Ok(())
         })
     })
