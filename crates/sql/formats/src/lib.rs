@@ -57,6 +57,8 @@ pub use headwater_schemas::{Import, ParsedSchema, SchemaType};
 #[doc(hidden)]
 pub use infer::infer_columns;
 #[doc(hidden)]
+pub use json::{Content, JsonCopier, Places};
+#[doc(hidden)]
 pub use layout::Layout;
 #[doc(hidden)]
 pub use reader::RowReader;

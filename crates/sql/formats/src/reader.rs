@@ -115,6 +115,10 @@ impl RowReader {
         self.append(bytes, row).inspect_err(|_| row.truncate(start))
     }
 
+    pub(crate) fn into_json(self) -> Option<JsonReader> {
+        if let Kind::Json(json) = self.0 { Some(json) } else { None }
+    }
+
     fn append(&self, bytes: &[u8], row: &mut Vec<Value>) -> Result<bool, Error> {
         let owned = || Bytes::copy_from_slice(bytes);
         match &self.0 {

@@ -80,6 +80,11 @@ impl Binder {
         View(scope, self)
     }
 
+    /// The parts of the types and constants in all expressions so far.
+    pub fn statement_size(&self) -> usize {
+        self.statement_size.get()
+    }
+
     pub(crate) fn reporter(&self, expr: &Expr) -> Reporter {
         Reporter { text: cut(expr, EXPRESSION_CHARS_MAX).into(), log: self.log.clone() }
     }
@@ -122,6 +127,18 @@ impl Calculation {
         }
         let value = self.value(row);
         if size.add(weight(&value), &self.reporter) { value } else { Value::Null }
+    }
+
+    /// As `value_within`, but any problem gives `None` and no line in the log.
+    pub(crate) fn try_value(&self, row: &[Value], size: &mut RowSize) -> Option<Value> {
+        let (value, None) = self.bound.eval_or_null(row) else { return None };
+        size.0 = size.0.saturating_add(weight(&value));
+        (!size.is_full()).then_some(value)
+    }
+
+    /// As `test`, without a line in the log.
+    pub(crate) fn try_test(&self, row: &[Value]) -> Option<bool> {
+        self.bound.test(row).ok()
     }
 
     /// The index in the row, if the expression is only a column.

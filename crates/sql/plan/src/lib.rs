@@ -34,6 +34,7 @@
 //! - Planning reads no clock and only decides, so a refused statement creates nothing.
 //! - A stored query holds its text, its settings and its sources. It gives the same stores and topics in every
 //!   release.
+//! - A `shortcut` only saves work. The operators of its query define the results.
 //! - Each record of the catalogue and each stored row has a version. Tests pin their bytes.
 
 mod binder;
@@ -51,6 +52,7 @@ mod runtime;
 mod scope;
 mod select;
 mod settings;
+mod shortcut;
 mod source;
 mod write;
 

@@ -8,7 +8,7 @@ use crate::select::{Projection, Select, drops_key};
 use crate::settings::{REPARTITION_SOURCES, RESULT_PARTITIONS};
 use crate::source::columns_text;
 use crate::write::write;
-use crate::{Runtime, Settings, Source};
+use crate::{Runtime, Settings, Source, shortcut};
 use headwater_formats::Value;
 use headwater_sql_formats::{FormatSpec, Part};
 use headwater_sql_syntax::{
@@ -92,11 +92,12 @@ impl Query {
     ) -> Result<Option<Stored>, SqlError> {
         let (cx, query) = (Context::persistent(runtime, &self.settings), self.select()?);
         let select = Select { query: &query, sources: &self.sources, partitions: &self.partitions };
-        let Projection { rows, store, .. } = build_into(&cx, select, &self.sink, topology)?;
+        let projection = build_into(&cx, select, &self.sink, topology)?;
         if self.kind != QueryKind::SourceTable {
-            write(&cx, &rows, &self.sink, drops_key(&query))?;
+            write(&cx, &projection.rows, &self.sink, drops_key(&query))?;
+            shortcut::add(&cx, select, &projection, &self.sink, topology)?;
         }
-        Ok(store)
+        Ok(projection.store)
     }
 
     pub(crate) fn select(&self) -> Result<Box<ast::Query>, SqlError> {

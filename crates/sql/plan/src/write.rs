@@ -115,7 +115,7 @@ fn fit_decimals(values: &mut [Value], columns: &[Column]) -> Vec<String> {
     causes
 }
 
-fn fit(value: &mut Value, ty: &SqlType) -> bool {
+pub(crate) fn fit(value: &mut Value, ty: &SqlType) -> bool {
     let both = |so_far: bool, fits: bool| so_far && fits;
     match (&mut *value, ty) {
         (Value::Decimal(number), SqlType::Decimal { precision, .. })

@@ -1,9 +1,11 @@
 //! Rows as JSON, in records and in the REST API.
 
+mod copy;
 mod read;
 mod time;
 mod write;
 
+pub use copy::{Content, JsonCopier, Places};
 pub(crate) use read::JsonReader;
 pub(crate) use write::{JsonWriter, write_value};
 

@@ -15,17 +15,17 @@ use std::borrow::Cow;
 
 /// The reader of one object with columns, or of one bare value.
 pub(crate) struct JsonReader {
-    root: Root,
+    pub(super) root: Root,
     dialect: Dialect,
     pub has_strict_booleans: bool,
 }
 
-enum Root {
+pub(super) enum Root {
     Columns(Fields),
     Bare(Node),
 }
 
-enum Node {
+pub(super) enum Node {
     Scalar(SqlType),
     /// A text that no one reads. It becomes null.
     Skipped,
@@ -35,8 +35,8 @@ enum Node {
     Struct(Fields),
 }
 
-struct Fields {
-    list: Vec<(String, Node)>,
+pub(super) struct Fields {
+    pub list: Vec<(String, Node)>,
     /// The positions in `list`, sorted by name.
     by_name: Vec<usize>,
     /// Whether a name has a lower-case letter. Only then can two fields match one key.
@@ -67,13 +67,7 @@ impl JsonReader {
     /// Appends the values, unless the JSON is `null`. After an error the caller must cut `row`.
     pub fn read(&self, json: &[u8], row: &mut Vec<Value>) -> Outcome<bool> {
         let text = str::from_utf8(json).map_err(|error| not_utf8(&error))?;
-        let mut reading = Reading {
-            scanner: Scanner::new(text),
-            dialect: self.dialect,
-            has_strict_booleans: self.has_strict_booleans,
-            slots_left: JSON_FILLED_BASE_MAX
-                .saturating_add(text.len().saturating_mul(JSON_FILLED_PER_BYTE_MAX)),
-        };
+        let mut reading = Reading::new(text, self.dialect, self.has_strict_booleans);
         let token = reading.scanner.peek()?;
         match (&self.root, token) {
             (_, Token::Null) => reading.scanner.null()?,
@@ -116,7 +110,7 @@ impl Fields {
 
     /// The position of the field for `key`. Most records keep the order, so `likely` comes first.
     #[inline]
-    fn find(&self, key: &str, likely: usize) -> Option<usize> {
+    pub fn find(&self, key: &str, likely: usize) -> Option<usize> {
         if let Some((name, _)) = self.list.get(likely)
             && if self.has_lower_case { name == key } else { name.eq_ignore_ascii_case(key) }
         {
@@ -150,8 +144,8 @@ impl Fields {
     }
 }
 
-struct Reading<'a> {
-    scanner: Scanner<'a>,
+pub(super) struct Reading<'a> {
+    pub scanner: Scanner<'a>,
     dialect: Dialect,
     has_strict_booleans: bool,
     /// The fields that structs may still take. A missing field takes memory and no byte.
@@ -159,10 +153,23 @@ struct Reading<'a> {
 }
 
 impl<'a> Reading<'a> {
+    #[inline]
+    pub fn new(text: &'a str, dialect: Dialect, has_strict_booleans: bool) -> Self {
+        let slots_left = JSON_FILLED_BASE_MAX
+            .saturating_add(text.len().saturating_mul(JSON_FILLED_PER_BYTE_MAX));
+        Self { scanner: Scanner::new(text), dialect, has_strict_booleans, slots_left }
+    }
+
+    #[inline]
+    pub fn take_slots(&mut self, count: usize) -> Outcome {
+        let too_many = || FormatError::data("the record has too many structs for its size");
+        self.slots_left = self.slots_left.checked_sub(count).ok_or_else(too_many)?;
+        Ok(())
+    }
+
     /// Reads an object, and appends one value for each field.
     fn fields(&mut self, fields: &Fields, values: &mut Vec<Value>, depth: usize) -> Outcome {
-        let too_many = || FormatError::data("the record has too many structs for its size");
-        self.slots_left = self.slots_left.checked_sub(fields.list.len()).ok_or_else(too_many)?;
+        self.take_slots(fields.list.len())?;
         let (start, mut likely, mut unknown) = (values.len(), 0, None);
         values.resize_with(start + fields.list.len(), Value::default);
         let mut more = self.scanner.open(b'}', depth)?;
@@ -192,7 +199,7 @@ impl<'a> Reading<'a> {
     }
 
     #[inline]
-    fn value(&mut self, node: &Node, depth: usize) -> Outcome<Value> {
+    pub fn value(&mut self, node: &Node, depth: usize) -> Outcome<Value> {
         match (node, self.scanner.peek()?) {
             (_, Token::Null) => self.scanner.null().map(|()| Value::Null),
             (Node::Scalar(ty), token) => self.scalar(ty, token, depth),

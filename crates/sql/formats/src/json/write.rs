@@ -9,7 +9,7 @@ use headwater_sql_syntax::{Column, SqlType};
 /// The writer of an object with columns.
 pub(crate) struct JsonWriter {
     /// Each column, with the bytes before its value, such as `,"CITY":`.
-    columns: Vec<(Vec<u8>, Column)>,
+    pub(super) columns: Vec<(Vec<u8>, Column)>,
 }
 
 impl JsonWriter {

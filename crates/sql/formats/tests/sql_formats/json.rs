@@ -2,7 +2,7 @@
 
 use crate::{Topic, columns, decimal};
 use headwater_formats::Value::{self, Array, Map, Null, Struct};
-use headwater_sql_formats::{Format, rest};
+use headwater_sql_formats::{Content, Format, JsonCopier, Places, rest};
 use headwater_sql_syntax::{Column, SqlType};
 
 fn topic(columns: &str) -> Topic {
@@ -78,6 +78,24 @@ fn an_ignored_column_must_still_fit() {
     assert_eq!(row, ["Kiel".into(), Null, 2.into()]);
     assert!(reader.read(br#"{"km":"far"}"#, &mut row).is_err());
     assert!(reader.read(br#"{"note":"\x"}"#, &mut row).is_err());
+}
+
+#[test]
+fn the_copier_keeps_only_the_bytes_that_the_writer_would_print() {
+    let (trips, mut row, mut places) =
+        (topic("a INT, b INT, c STRING, d STRING, e INT"), vec![], Places::default());
+    let reader = trips.layout().reader(&trips.registry).unwrap();
+    let copier = JsonCopier::new(reader, vec![false; 5], trips.layout()).unwrap();
+    let record = br#"{"a": -1, "b": 02, "c": "Ulm", "d": "\u0041", "f": []}"#;
+    copier.read(record, &mut row, &mut places).unwrap();
+    assert_eq!(row, [(-1).into(), 2.into(), Null, "A".into(), Null]);
+    let mut out = Vec::new();
+    for (index, value) in row.iter().enumerate() {
+        let content = places.json(index, record).map_or(Content::Value(value), Content::Json);
+        copier.write(index, content, &mut out).unwrap();
+    }
+    assert_eq!(out, trips.bytes(&trips.row(record)));
+    assert_eq!(copier.read(br#"{"a":1,"A":2}"#, &mut row, &mut places), None);
 }
 
 #[test]

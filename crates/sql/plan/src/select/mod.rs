@@ -8,7 +8,7 @@ mod partition;
 mod project;
 
 pub(crate) use partition::drops_key;
-pub(crate) use project::{Projection, Selected};
+pub(crate) use project::{Output, Outputs, Projection, Selected};
 
 use crate::data::Row;
 use crate::items::Shape;

@@ -1,5 +1,6 @@
 //! The last step of a `SELECT`: it tells key columns from value columns, and calculates the values.
 
+use super::column_names;
 use crate::data::{Row, Rows, decode, encode_key};
 use crate::relation::{Context, Relation, Stored};
 use crate::settings::OPTIONAL_KEYS;
@@ -29,6 +30,9 @@ pub(crate) struct Projection {
     pub columns: Vec<Column>,
     /// The store with the rows of a persistent table.
     pub store: Option<Stored>,
+    pub outputs: Arc<Outputs>,
+    /// The names of the columns that the calculated outputs read.
+    pub calculated_from: BTreeSet<String>,
 }
 
 impl Selected {
@@ -121,7 +125,12 @@ impl Selected {
         let columns =
             columns.map(|(item, it)| Column::value(&item.name, it.ty().clone())).collect();
         let outputs = Arc::new(Outputs::new(calculations));
-        let project = move |row: Option<Row>| row.map(|row| outputs.of(row));
+        let calculated = self.items.iter().zip(&outputs.0);
+        let calculated = calculated.filter(|(_, output)| matches!(output, Output::Calculated(_)));
+        let calculated_from = column_names(calculated.map(|(item, _)| &item.expr));
+        let calculated_from = calculated_from.into_iter().cloned().collect();
+        let shared = Arc::clone(&outputs);
+        let project = move |row: Option<Row>| row.map(|row| shared.of(row));
         let mut rows = relation.rows.map_values(project.clone());
         let mut store = None;
         if let Some(groups) = &relation.store {
@@ -133,7 +142,7 @@ impl Selected {
         } else if relation.kind == SourceKind::Table && (cx.is_persistent || self.is_filtered) {
             (rows, store) = (self.materialize(cx, &rows), Some(rows_store()));
         }
-        Ok(Projection { rows, columns, store })
+        Ok(Projection { rows, columns, store, outputs, calculated_from })
     }
 
     fn materialize(&self, cx: &Context<'_>, rows: &Rows) -> Rows {
@@ -148,9 +157,9 @@ impl Selected {
 
 /// The values of a result. The first item that is only a column takes its value out of the row,
 /// which costs less than a copy.
-struct Outputs(Vec<Output>);
+pub(crate) struct Outputs(pub Vec<Output>);
 
-enum Output {
+pub(crate) enum Output {
     Moved(usize),
     Calculated(Calculation),
 }

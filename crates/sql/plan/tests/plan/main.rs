@@ -7,5 +7,6 @@ mod definitions;
 mod problems;
 mod queries;
 mod service;
+mod shortcut;
 mod state;
 mod stored;

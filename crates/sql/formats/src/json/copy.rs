@@ -1,0 +1,160 @@
+//! Takes columns from one JSON object to another. If the writer would print a value as the record spells it, the copier
+//! keeps its bytes and builds no text.
+//!
+//! The copier explains no failure. After `None` the caller uses a [`RowReader`] and a [`RowWriter`](crate::RowWriter).
+
+use super::read::{Fields, Node, Reading, Root};
+use super::{Dialect, JsonWriter, write_value};
+use crate::{Format, Layout, RowReader, scalar};
+use headwater_formats::Value;
+use headwater_formats::json::scan::{Scanner, Token};
+use headwater_sql_syntax::SqlType;
+use std::ops::Range;
+
+/// Any number with so many digits fits 64 bits.
+const DIGITS_MAX: usize = 18;
+
+/// Reads the values of one topic, and writes those of another.
+pub struct JsonCopier {
+    fields: Fields,
+    has_strict_booleans: bool,
+    /// By column: whether the row must hold its value.
+    is_needed: Vec<bool>,
+    writer: JsonWriter,
+}
+
+/// The places of the columns in the last record. A column has an empty place if only the row holds its value.
+#[derive(Default)]
+pub struct Places(Vec<Option<Range<usize>>>);
+
+/// The content of a result's column.
+#[derive(Clone, Copy)]
+pub enum Content<'a> {
+    /// Bytes that [`Places::json`] has given.
+    Json(&'a [u8]),
+    /// A value of the column's type.
+    Value(&'a Value),
+}
+
+impl Places {
+    /// The bytes of a column in `record`, unless the row's value stands for them.
+    #[inline]
+    pub fn json<'a>(&self, column: usize, record: &'a [u8]) -> Option<&'a [u8]> {
+        record.get(self.0.get(column)?.clone()?).filter(|json| !json.is_empty())
+    }
+}
+
+impl JsonCopier {
+    /// `None` unless both sides are objects in the format JSON.
+    pub fn new(reader: RowReader, is_needed: Vec<bool>, sink: Layout<'_>) -> Option<Self> {
+        let reader = reader.into_json()?;
+        let Root::Columns(fields) = reader.root else { return None };
+        let is_object = sink.bare_type().is_none() && !sink.columns.is_empty();
+        (sink.spec.format == Format::Json && is_object).then(|| Self {
+            fields,
+            has_strict_booleans: reader.has_strict_booleans,
+            is_needed,
+            writer: JsonWriter::new(sink.columns),
+        })
+    }
+
+    /// Appends one value for each column. A text that has a place and is not needed stays null.
+    pub fn read(&self, record: &[u8], row: &mut Vec<Value>, places: &mut Places) -> Option<()> {
+        let (text, count) = (str::from_utf8(record).ok()?, self.fields.list.len());
+        let mut reading = Reading::new(text, Dialect::Record, self.has_strict_booleans);
+        reading.take_slots(count).ok()?;
+        let (start, Places(places)) = (row.len(), places);
+        row.resize_with(start + count, Value::default);
+        places.clear();
+        places.resize(count, None);
+        // `reading` has an address, so only a scanner of its own stays in registers.
+        let (mut scanner, mut likely) = (Scanner::new(text), 0);
+        if scanner.peek().ok()? != Token::Object {
+            return None;
+        }
+        let mut more = scanner.open(b'}', 0).ok()?;
+        while more {
+            if let Some(at) = self.fields.find(&scanner.key().ok()?, likely) {
+                let (node, slot) = (&self.fields.list.get(at)?.1, row.get_mut(start + at)?);
+                // The reader has the rules for a column that comes twice.
+                let place = places.get_mut(at).filter(|place| place.is_none())?;
+                let is_needed = self.is_needed.get(at) != Some(&false);
+                let (token, first) = (scanner.peek().ok()?, scanner.position());
+                let mut ahead = scanner.clone();
+                if take_plain(&mut ahead, token, node, is_needed, slot).is_some() {
+                    scanner = ahead;
+                    *place = Some(first..scanner.position());
+                } else {
+                    reading.scanner = scanner;
+                    *slot = reading.value(node, 1).ok()?;
+                    scanner = reading.scanner.clone();
+                    *place = Some(first..first);
+                }
+                likely = at + 1;
+            } else {
+                scanner.skip(1).ok()?;
+            }
+            more = scanner.more(b'}').ok()?;
+        }
+        scanner.end().ok()
+    }
+
+    /// Appends the next column of the result. The last one ends the object.
+    #[inline]
+    pub fn write(&self, index: usize, content: Content<'_>, out: &mut Vec<u8>) -> Option<()> {
+        let (head, column) = self.writer.columns.get(index)?;
+        out.extend_from_slice(head);
+        match content {
+            Content::Json(json) => out.extend_from_slice(json),
+            Content::Value(value) => write_value(value, &column.ty, Dialect::Record, out).ok()?,
+        }
+        if index + 1 == self.writer.columns.len() {
+            out.push(b'}');
+        }
+        Some(())
+    }
+}
+
+/// Passes a value that the writer would spell in the same way, or that no one reads.
+#[inline]
+fn take_plain(
+    scanner: &mut Scanner<'_>,
+    token: Token,
+    node: &Node,
+    is_needed: bool,
+    slot: &mut Value,
+) -> Option<()> {
+    use SqlType::{BigInt, Date, Integer, Time, Timestamp};
+    match (node, token) {
+        (Node::Scalar(ty @ (Integer | BigInt | Date | Time | Timestamp)), Token::Number) => {
+            *slot = scalar::whole(plain_integer(scanner.number().ok()?)?, ty).ok()?;
+        }
+        (Node::Scalar(SqlType::String), Token::String) if !is_needed => {
+            // The writer escapes the characters beyond U+FFFF.
+            let is_changed = |so_far: bool, byte: u8| so_far | (byte == b'\\') | (byte >= 0xf0);
+            if scanner.skip(1).ok()?.bytes().fold(false, is_changed) {
+                return None;
+            }
+        }
+        (Node::Skipped, _) => _ = scanner.skip(1).ok()?,
+        _ => return None,
+    }
+    Some(())
+}
+
+/// A whole number without a fraction, an exponent or leading zeros.
+#[inline]
+fn plain_integer(text: &str) -> Option<i64> {
+    let (sign, digits) = match text.as_bytes() {
+        [b'0', _, ..] | [b'-', b'0', ..] => return None,
+        [b'-', digits @ ..] => (-1, digits),
+        digits => (1, digits),
+    };
+    if digits.len() > DIGITS_MAX {
+        return None;
+    }
+    let push = |number: i64, digit: &u8| {
+        digit.is_ascii_digit().then(|| number.wrapping_mul(10).wrapping_add((digit & 15).into()))
+    };
+    digits.iter().try_fold(0, push).map(|number| sign * number)
+}
