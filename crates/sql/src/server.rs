@@ -81,6 +81,7 @@ impl SqlServer {
             catalogue,
             queries,
             pushes: Default::default(),
+            plans: Default::default(),
             scans: Arc::new(Semaphore::new(SCANS_MAX)),
             commands: Default::default(),
             setting_warnings: Default::default(),

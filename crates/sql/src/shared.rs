@@ -16,6 +16,7 @@ use headwater_http::internal::Authorizer;
 use headwater_producer::Producer;
 use headwater_sql_formats::Registry;
 use headwater_sql_plan::{Environment, Runtime};
+use headwater_sql_query::PlanCache;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
 
@@ -30,6 +31,7 @@ pub(crate) struct Shared {
     pub catalogue: Catalogue,
     pub queries: Queries,
     pub pushes: Pushes,
+    pub plans: PlanCache,
     pub scans: Arc<Semaphore>,
     pub commands: Commands,
     pub setting_warnings: Throttle,

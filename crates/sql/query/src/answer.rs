@@ -38,8 +38,9 @@ pub enum Ending {
 pub struct Answer {
     form: Form,
     columns: Vec<Column>,
-    /// The text of the schema, and the writer of its messages.
-    protobuf: Option<(String, RowWriter)>,
+    /// The header before and after the query's id.
+    header: (String, String),
+    protobuf: Option<RowWriter>,
 }
 
 impl Answer {
@@ -49,35 +50,32 @@ impl Answer {
     ///
     /// The form is Protobuf, and Protobuf cannot hold a column.
     pub fn new(form: Form, columns: &[Column]) -> Result<Self, PullError> {
-        let mut protobuf = None;
+        let (mut protobuf, mut proto_schema) = (None, String::new());
         if form == Form::Protobuf {
             let spec = &FormatSpec::new(Format::ProtobufNosr);
             let layout = Layout { topic: "", part: Part::Value, spec, columns };
             let unused: Arc<dyn Registry> = Arc::new(MemoryRegistry::default());
             let schema = layout.schema().map_err(PullError::new)?;
             let schema = schema.map(|it| it.canonical().to_owned()).unwrap_or_default();
-            protobuf = Some((schema, layout.writer(&unused).map_err(PullError::new)?));
+            proto_schema = format!(r#""protoSchema":{},"#, json!(schema));
+            protobuf = Some(layout.writer(&unused).map_err(PullError::new)?);
         }
-        Ok(Self { form, columns: columns.to_vec(), protobuf })
+        let each = |print: fn(&Column) -> String| Vec::from_iter(columns.iter().map(print));
+        let header = if form == Form::QueryStream {
+            let names = json!(each(|it| it.name.clone()));
+            let types = json!(each(|it| it.ty.to_string()));
+            (format!(r#"{{"columnNames":{names},"columnTypes":{types},"#), "}".to_owned())
+        } else {
+            let schema = json!(each(Column::to_string).join(", "));
+            (format!(r#"{{"header":{{{proto_schema}"#), format!(r#","schema":{schema}}}}}"#))
+        };
+        Ok(Self { form, columns: columns.to_vec(), header, protobuf })
     }
 
     /// The first value of the answer.
     pub fn header(&self, query_id: &str) -> String {
-        let each =
-            |print: fn(&Column) -> String| self.columns.iter().map(print).collect::<Vec<_>>();
-        if self.form == Form::QueryStream {
-            let (names, types) = (each(|it| it.name.clone()), each(|it| it.ty.to_string()));
-            return json!({"queryId": query_id, "columnNames": names, "columnTypes": types})
-                .to_string();
-        }
-        let schema = each(Column::to_string).join(", ");
-        match &self.protobuf {
-            Some((text, _)) => {
-                json!({"header": {"queryId": query_id, "schema": schema, "protoSchema": text}})
-            }
-            None => json!({"header": {"queryId": query_id, "schema": schema}}),
-        }
-        .to_string()
+        let ((before, after), id) = (&self.header, serde_json::to_string(query_id));
+        [before.as_str(), r#""queryId":"#, &id.unwrap_or_default(), after].concat()
     }
 
     /// A row.
@@ -118,7 +116,7 @@ impl Answer {
 
     fn print(&self, row: &[Value], mark: &str) -> Result<String, PullError> {
         let mut out = Vec::new();
-        if let Some((_, writer)) = &self.protobuf {
+        if let Some(writer) = &self.protobuf {
             writer.write(row, &mut out).map_err(PullError::new)?;
             let bytes = STANDARD.encode(out);
             return Ok(format!(r#"{{"row":{{"protobufBytes":"{bytes}"{mark}}}}}"#));

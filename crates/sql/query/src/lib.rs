@@ -4,8 +4,8 @@
 //!
 //! The crate has no I/O and no clock, so the server and the test runner share it. A [`PullQuery`]
 //! has two halves. A [`Scan`] filters rows where their partitions are, and one [`Merge`] groups,
-//! sorts and limits what the scans give. An [`Answer`] prints the rows, and [`entity`] describes
-//! the catalogue.
+//! sorts and limits what the scans give. A [`PlanCache`] saves most of the planning. An [`Answer`]
+//! prints the rows, and [`entity`] describes the catalogue.
 //!
 //! ```
 //! use headwater_sql_query::{Answer, Form};
@@ -18,6 +18,7 @@
 
 mod access;
 mod answer;
+mod cache;
 #[doc(hidden)]
 pub mod entity;
 mod groups;
@@ -28,6 +29,8 @@ mod pull;
 pub use access::Access;
 #[doc(hidden)]
 pub use answer::{Answer, Ending, Form, push_id_prefix};
+#[doc(hidden)]
+pub use cache::PlanCache;
 #[doc(hidden)]
 pub use merge::Merge;
 #[doc(hidden)]

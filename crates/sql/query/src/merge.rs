@@ -37,7 +37,7 @@ impl<'a> Merge<'a> {
             return Ok(Some(part));
         }
         part.iter_mut().for_each(detach);
-        match &self.query.grouping {
+        match &self.query.plan.grouping {
             Some(grouping) => self.groups.add(grouping, &part)?,
             None => self.keep(part),
         }
@@ -46,7 +46,7 @@ impl<'a> Merge<'a> {
 
     /// Whether the answer has reached `LIMIT`, so that the caller may end all scans.
     pub fn is_full(&self) -> bool {
-        self.sent_count >= self.query.limit
+        self.sent_count >= self.query.plan.limit
     }
 
     /// Gives the remaining rows. A query on a stream also has a last message.
@@ -56,7 +56,7 @@ impl<'a> Merge<'a> {
     /// As [`push`](Self::push).
     pub fn finish(mut self) -> Result<(Vec<Row>, Option<Ending>), PullError> {
         let query = self.query;
-        if let Some(grouping) = &query.grouping {
+        if let Some(grouping) = &query.plan.grouping {
             self.groups.close(grouping);
             while let Some(group) = self.groups.pop(grouping)? {
                 self.keep(query.project(&group));
@@ -74,7 +74,7 @@ impl<'a> Merge<'a> {
         self.kept_bytes += bytes_of(&row);
         self.kept.push(row);
         // With LIMIT, memory does not grow with the source.
-        if self.kept.len() / 2 > self.query.limit {
+        if self.kept.len() / 2 > self.query.plan.limit {
             self.sort_and_cut();
         }
     }
@@ -82,13 +82,13 @@ impl<'a> Merge<'a> {
     fn sort_and_cut(&mut self) {
         let query = self.query;
         self.kept.sort_by(|a, b| {
-            let pairs = query.order.iter().filter_map(|key| {
+            let pairs = query.plan.order.iter().filter_map(|key| {
                 let (a, b) = a.get(key.index).zip(b.get(key.index))?;
                 Some(if key.descending { (b, a) } else { (a, b) })
             });
             pairs.map(|(a, b)| compare(a, b)).find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
         });
-        self.kept.truncate(query.limit);
+        self.kept.truncate(query.plan.limit);
         self.kept_bytes = self.kept.iter().map(|row| bytes_of(row)).sum();
     }
 

@@ -5,31 +5,45 @@
 
 use crate::access::{self, Access};
 use crate::groups::Grouping;
-use crate::{Merge, PullError, Row};
+use crate::{Answer, Form, Merge, PullError, Row};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use headwater_formats::Value;
 use headwater_sql_expr::FunctionKind;
 use headwater_sql_plan::{
-    Binder, Calculation, Catalog, FieldKind, Item, RowSize, Scope, Source, decode_row, encode_row,
+    Binder, Calculation, Catalog, Field, FieldKind, Item, RowSize, Scope, Source, decode_row,
+    encode_row,
 };
-use headwater_sql_syntax::{Column, Expr, ExprKind, Literal, Query, Role, SourceKind, SqlError};
+use headwater_sql_syntax::{
+    Column, Expr, ExprKind, Literal, Name, Query, Role, SourceKind, SqlError,
+};
+use std::sync::{Arc, OnceLock};
 
 /// The most sort keys, the most group keys, and the most aggregates. Planning compares them in pairs.
 const EXPRESSIONS_MAX: usize = 1_000;
 
 /// A planned pull query. Each server plans the same text for itself.
 pub struct PullQuery {
+    pub(crate) plan: Arc<Plan>,
+    access: Access,
+    filter: Option<Calculation>,
+}
+
+/// All of a pull query but its `WHERE`.
+pub(crate) struct Plan {
     source: Source,
     keeper: Option<String>,
-    access: Access,
+    /// The row of the source.
+    scope: Scope,
     columns: Vec<Column>,
-    filter: Option<Calculation>,
-    pub(crate) grouping: Option<Grouping>,
+    pub grouping: Option<Grouping>,
     /// The items of `SELECT`, then other sort keys. They read a group's row, if there are groups.
     results: Vec<Calculation>,
-    pub(crate) order: Vec<SortKey>,
-    pub(crate) limit: usize,
+    pub order: Vec<SortKey>,
+    pub limit: usize,
+    pub has_calls: bool,
+    /// For the forms `Query` and `QueryStream`.
+    answers: [OnceLock<Arc<Answer>>; 2],
 }
 
 /// An item of `ORDER BY`.
@@ -39,22 +53,14 @@ pub(crate) struct SortKey {
     pub descending: bool,
 }
 
-impl PullQuery {
-    /// Plans a `SELECT` without `EMIT`.
-    ///
-    /// # Errors
-    ///
-    /// A name or a type is wrong, only a push query can do it, or a setting forbids it.
-    pub fn plan(query: &Query, catalog: &Catalog, binder: &Binder) -> Result<Self, SqlError> {
+impl Plan {
+    pub fn new(query: &Query, catalog: &Catalog, binder: &Binder) -> Result<Self, SqlError> {
         let name = &query.from.name;
         let source = catalog.source(name)?;
         check_clauses(query, source, binder)?;
-        let keeper = match source.kind {
-            SourceKind::Table => Some(catalog.keeper(name)?.id.clone()),
-            SourceKind::Stream => None,
-        };
+        let keeper = keeper(source, name, catalog)?.cloned();
 
-        let mut scope = Scope::of(source, query.from.label());
+        let scope = Scope::of(source, query.from.label());
         let items = binder.items(&scope, &query.select)?;
         let mut results: Vec<Expr> = items.iter().map(|item| item.expr.clone()).collect();
         let mut order = Vec::new();
@@ -66,13 +72,12 @@ impl PullQuery {
             }
             order.push(SortKey { index, descending: key.descending });
         }
-        let all = results.iter().chain(&query.filter).chain(&query.group_by).chain(&query.having);
-        all.flat_map(Expr::walk).try_for_each(|node| check_node(node, &scope, binder))?;
-        let filter = query.filter.as_ref().map(|it| binder.condition(&scope, it)).transpose()?;
-        let access = match source.kind {
-            SourceKind::Table => access::of_table(source, name, query.filter.as_ref(), binder)?,
-            SourceKind::Stream => Access::Stream,
-        };
+        let mut has_calls = false;
+        for node in results.iter().chain(&query.group_by).chain(&query.having).flat_map(Expr::walk)
+        {
+            check_node(node, &scope, binder)?;
+            has_calls |= matches!(node.kind, ExprKind::Call { .. });
+        }
 
         let is_key = |name: &str| {
             let mut keys = scope.fields.iter().filter(|field| field.name == name);
@@ -80,9 +85,10 @@ impl PullQuery {
         };
         let role = |item: &Item| if is_key(&item.name) { Role::Key } else { Role::Value };
         let roles: Vec<Role> = items.iter().map(role).collect();
-        let grouping = Grouping::plan(query, &mut scope, &mut results, binder)?;
+        let mut result_scope = scope.clone();
+        let grouping = Grouping::plan(query, &mut result_scope, &mut results, binder)?;
         let results: Vec<Calculation> =
-            results.iter().map(|it| binder.bind(&scope, it)).collect::<Result<_, _>>()?;
+            results.iter().map(|it| binder.bind(&result_scope, it)).collect::<Result<_, _>>()?;
         let mut columns: Vec<Column> = Vec::new();
         for ((item, role), result) in items.into_iter().zip(roles).zip(&results) {
             columns.push(Column { name: item.name, ty: result.ty().clone(), role });
@@ -90,29 +96,86 @@ impl PullQuery {
         Ok(Self {
             source: source.clone(),
             keeper,
-            access,
+            scope,
             columns,
-            filter,
             grouping,
             results,
             order,
             limit: query.limit.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX),
+            has_calls,
+            answers: Default::default(),
         })
+    }
+
+    /// Whether the catalogue still has the definitions from which the plan was made.
+    pub fn is_current(&self, name: &Name, catalog: &Catalog) -> bool {
+        catalog.source(name).is_ok_and(|source| {
+            *source == self.source
+                && keeper(source, name, catalog).is_ok_and(|id| id == self.keeper.as_ref())
+        })
+    }
+
+    /// The length of the texts that describe the source.
+    pub fn source_size(&self) -> usize {
+        let size = |Field { source, name, ty, .. }: &Field| {
+            source.as_ref().map_or(0, String::len) + name.len() + ty.to_string().len()
+        };
+        self.source.sql.len() + self.scope.fields.iter().map(size).sum::<usize>()
+    }
+}
+
+impl PullQuery {
+    /// Plans a `SELECT` without `EMIT`.
+    ///
+    /// # Errors
+    ///
+    /// A name or a type is wrong, only a push query can do it, or a setting forbids it.
+    pub fn plan(query: &Query, catalog: &Catalog, binder: &Binder) -> Result<Self, SqlError> {
+        Self::new(Arc::new(Plan::new(query, catalog, binder)?), query, binder)
+    }
+
+    /// Adds the `WHERE` of a query to the plan of its other clauses.
+    pub(crate) fn new(plan: Arc<Plan>, query: &Query, binder: &Binder) -> Result<Self, SqlError> {
+        let (Plan { source, scope, .. }, condition) = (&*plan, query.filter.as_ref());
+        let mut nodes = condition.into_iter().flat_map(Expr::walk);
+        nodes.try_for_each(|node| check_node(node, scope, binder))?;
+        let filter = condition.map(|it| binder.condition(scope, it)).transpose()?;
+        let access = match source.kind {
+            SourceKind::Table => access::of_table(source, &query.from.name, condition, binder)?,
+            SourceKind::Stream => Access::Stream,
+        };
+        Ok(Self { plan, access, filter })
     }
 
     /// The stream or table after `FROM`.
     pub fn source(&self) -> &Source {
-        &self.source
+        &self.plan.source
     }
 
     /// The id of the persistent query whose store holds the table. A stream has none.
     pub fn keeper(&self) -> Option<&str> {
-        self.keeper.as_deref()
+        self.plan.keeper.as_deref()
     }
 
     /// The columns of the answer.
     pub fn columns(&self) -> &[Column] {
-        &self.columns
+        &self.plan.columns
+    }
+
+    /// Prints the rows in a form.
+    ///
+    /// # Errors
+    ///
+    /// As [`Answer::new`].
+    pub fn answer(&self, form: Form) -> Result<Arc<Answer>, PullError> {
+        let new = || Answer::new(form, self.columns()).map(Arc::new);
+        let kept = match (form, &self.plan.answers) {
+            (Form::Query, [kept, _]) | (Form::QueryStream, [_, kept]) => kept,
+            // A compiled schema is too large for the cache of plans.
+            (Form::Protobuf, _) => return new(),
+        };
+        let answer = kept.get().cloned().map_or_else(new, Ok)?;
+        Ok(Arc::clone(kept.get_or_init(|| answer)))
     }
 
     /// The rows that the caller must read.
@@ -145,19 +208,19 @@ impl PullQuery {
     pub fn read_part(&self, text: &[u8]) -> Result<Row, PullError> {
         let inner = text.trim_ascii().strip_prefix(b"\"").and_then(|it| it.strip_suffix(b"\""));
         let part = inner.and_then(|it| decode_row(&STANDARD.decode(it).ok()?).ok());
-        let count = self.grouping.as_ref().map_or(self.results.len(), Grouping::part_len);
+        let count = self.plan.grouping.as_ref().map_or(self.plan.results.len(), Grouping::part_len);
         part.filter(|part| part.len() == count)
             .ok_or_else(|| PullError::new("another server sent a row that does not fit this query"))
     }
 
     pub(crate) fn project(&self, row: &[Value]) -> Row {
         let size = &mut RowSize::default();
-        self.results.iter().map(|result| result.value_within(row, size)).collect()
+        self.plan.results.iter().map(|result| result.value_within(row, size)).collect()
     }
 
     /// Whether the first row of the answer depends on the last row of the source.
     pub(crate) fn needs_all_rows(&self) -> bool {
-        self.limit > 0 && (self.grouping.is_some() || !self.order.is_empty())
+        self.plan.limit > 0 && (self.plan.grouping.is_some() || !self.plan.order.is_empty())
     }
 }
 
@@ -175,13 +238,25 @@ impl Scan<'_> {
             return None;
         }
         self.parts_count += 1;
-        Some(query.grouping.as_ref().map_or_else(|| query.project(row), |it| it.part(row)))
+        Some(query.plan.grouping.as_ref().map_or_else(|| query.project(row), |it| it.part(row)))
     }
 
     /// Whether the scan has reached `LIMIT`, so that the caller may stop reading.
     pub fn is_full(&self) -> bool {
-        !self.query.needs_all_rows() && self.parts_count >= self.query.limit
+        !self.query.needs_all_rows() && self.parts_count >= self.query.plan.limit
     }
+}
+
+/// The id of the query whose store holds a table.
+fn keeper<'a>(
+    source: &Source,
+    name: &Name,
+    catalog: &'a Catalog,
+) -> Result<Option<&'a String>, SqlError> {
+    Ok(match source.kind {
+        SourceKind::Table => Some(&catalog.keeper(name)?.id),
+        SourceKind::Stream => None,
+    })
 }
 
 fn check_clauses(query: &Query, source: &Source, binder: &Binder) -> Result<(), SqlError> {

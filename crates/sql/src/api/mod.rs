@@ -118,9 +118,11 @@ async fn statements(
 async fn query(
     State(shared): Server,
     caller: Caller,
-    head: Parts,
-    body: Bytes,
+    request: axum::extract::Request,
 ) -> Outcome<Response> {
+    // The extractor of the head would copy it. The HTTP server has limited the body.
+    let (head, body) = request.into_parts();
+    let body = axum::body::to_bytes(body, usize::MAX).await.map_err(Refusal::bad_request)?;
     let (sql, session) = begin(&shared, caller, &body).await?;
     let layout = layout(&head);
     let answer = transient::ask(shared, session, head, &sql, layout).await;

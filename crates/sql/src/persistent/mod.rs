@@ -57,7 +57,7 @@ pub(crate) struct Wanted {
     pub query: Query,
     /// `None` if its record is damaged.
     run: Option<Run>,
-    pub store: OnceLock<TableStore>,
+    pub store: OnceLock<Arc<TableStore>>,
 }
 
 impl Wanted {

@@ -34,12 +34,13 @@ pub(crate) async fn ask(
     let (reply, response) = Reply::new(layout);
     match parse(&shared, &mut session, sql)? {
         Statement::Query(query) if query.emit.is_none() => {
-            pull::start(shared, session, head, *query, reply).await?;
+            return pull::answer(shared, session, head, *query, reply, response).await;
         }
-        Statement::Query(query) => push::start(shared, session, *query, reply).await?,
+        // The boxes keep the future small for pull queries.
+        Statement::Query(query) => Box::pin(push::start(shared, session, *query, reply)).await?,
         Statement::Print { topic, from_beginning, interval, limit } => {
             let print = print::Print { topic, from_beginning, interval, limit };
-            print.start(shared, session, reply).await?;
+            Box::pin(print.start(shared, session, reply)).await?;
         }
         _ => {
             let reason = "this path takes SELECT and PRINT; send other statements to /ksql";

@@ -70,13 +70,15 @@ struct Pull {
     has_used_standby: AtomicBool,
 }
 
-pub(super) async fn start(
+/// `response` is the other end of `reply`.
+pub(super) async fn answer(
     shared: Arc<Shared>,
     session: Session,
     head: Parts,
     query: Query,
     mut reply: Reply,
-) -> Outcome {
+    response: impl Future<Output = Outcome<Response>>,
+) -> Outcome<Response> {
     let pull = Pull::plan(shared, session, query).await?;
     let is_scan = !matches!(pull.plan.access(), Access::Keys(_));
     let deadline = Instant::now() + PULL_TIME_MAX;
@@ -94,10 +96,19 @@ pub(super) async fn start(
         reply.end(outcome).await;
     };
     if is_scan {
-        return on_own_thread(work);
+        on_own_thread(work)?;
+        return response.await;
     }
-    tokio::spawn(work);
-    Ok(())
+    // Most lookups end before their answer begins, and need no task.
+    let (mut work, mut response) = (Box::pin(work), pin!(response));
+    tokio::select! {
+        biased;
+        () = &mut work => response.await,
+        response = &mut response => {
+            tokio::spawn(work);
+            response
+        }
+    }
 }
 
 /// Answers the read of another server. It never asks a third one.
@@ -157,16 +168,16 @@ fn unread(error: ReadError) -> Refusal {
 }
 
 impl Pull {
-    async fn plan(shared: Arc<Shared>, session: Session, query: Query) -> Outcome<Self> {
+    async fn plan(shared: Arc<Shared>, session: Session, mut query: Query) -> Outcome<Self> {
         if shared.catalogue.now().catalog.source(&query.from.name).is_err() {
-            shared.catalogue.catch_up().await;
+            Box::pin(shared.catalogue.catch_up()).await;
         }
         let content = shared.catalogue.now();
         let topic = &content.catalog.source(&query.from.name)?.topic;
         session.caller.need(Operation::Read, Resource::Topic(topic))?;
         let functions = Arc::clone(&shared.config.functions);
         let binder = Binder::new(functions, &session.settings, shared.log.of("pull"));
-        let plan = PullQuery::plan(&query, &content.catalog, &binder)?;
+        let plan = shared.plans.plan(&mut query, &content.catalog, &binder)?;
         Ok(Self {
             shared,
             session,
@@ -178,10 +189,11 @@ impl Pull {
     }
 
     async fn run(&self, head: &Parts, reply: &mut Reply) -> Outcome<Option<Ending>> {
-        reply.begin_pull(&format!("query_{}", environment::seed() >> 16), self.plan.columns())?;
+        reply.begin_pull(&format!("query_{}", environment::seed() >> 16), &self.plan)?;
         let mut merge = self.plan.merge();
         match self.plan.access() {
-            Access::Stream => self.read_stream(&mut merge, reply).await?,
+            // Each box here keeps the future of a local lookup small.
+            Access::Stream => Box::pin(self.read_stream(&mut merge, reply)).await?,
             _ => self.read_table(head, &mut merge, reply).await?,
         }
         let (rows, ending) = merge.finish()?;
@@ -268,7 +280,7 @@ impl Pull {
     }
 
     /// The table's store, and the application that keeps it.
-    fn store(&self) -> Outcome<(TableStore, StreamsHandle)> {
+    fn store(&self) -> Outcome<(Arc<TableStore>, StreamsHandle)> {
         let id = self.plan.keeper().unwrap_or_default();
         let slot = self.shared.queries.slot(id).ok_or_else(|| unread(ReadError::Unavailable))?;
         let wanted = slot.wanted().ok_or_else(|| unread(ReadError::Unavailable))?;
@@ -296,10 +308,10 @@ impl Pull {
             Some(store) => store,
             None => {
                 let store = wanted.query.table_store(&self.shared.runtime(id))?;
-                wanted.store.get_or_init(|| store)
+                wanted.store.get_or_init(|| Arc::new(store))
             }
         };
-        Ok((store.clone(), handle))
+        Ok((Arc::clone(store), handle))
     }
 
     async fn read(&self, head: &Parts, read: Read) -> Outcome<Found> {
@@ -311,10 +323,14 @@ impl Pull {
     }
 
     async fn read_once(&self, head: &Parts, read: &Read) -> Outcome<Found> {
-        let mut owner = pin!(self.read_owner(head, read));
-        if self.session.settings.flag(STANDBY_READS)? != Some(true) {
-            return owner.await;
+        match self.session.settings.flag(STANDBY_READS)? {
+            Some(true) => Box::pin(self.read_owner_or_standby(head, read)).await,
+            _ => self.read_owner(head, read).await,
         }
+    }
+
+    async fn read_owner_or_standby(&self, head: &Parts, read: &Read) -> Outcome<Found> {
+        let mut owner = pin!(self.read_owner(head, read));
         // A scan must not wait for a dead machine again with each page.
         let delay = if self.has_used_standby.load(Ordering::Relaxed) {
             Duration::ZERO
@@ -372,7 +388,7 @@ impl Pull {
         let (store, handle) = self.store()?;
         match read.on(&handle, &store).await? {
             Err(ReadError::Elsewhere { endpoint: Some(owner) }) => {
-                self.ask_member(&handle, &owner, head, read).await
+                Box::pin(self.ask_member(&handle, &owner, head, read)).await
             }
             page => self.filter(&store, read, page.map_err(unread)?),
         }

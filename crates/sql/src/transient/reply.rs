@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use headwater_formats::Value;
-use headwater_sql_query::{Answer, Ending, Form};
+use headwater_sql_query::{Answer, Ending, Form, PullQuery};
 use headwater_sql_syntax::Column;
 use serde_json::json;
 use std::io;
@@ -36,7 +36,7 @@ type Part = Outcome<(&'static str, Vec<Bytes>)>;
 pub(crate) struct Reply {
     layout: Layout,
     media_type: &'static str,
-    answer: Option<Answer>,
+    answer: Option<Arc<Answer>>,
     /// Each value ends its line with a comma at once, so that a client can read line by line. A last value must follow.
     is_eager: bool,
     has_values: bool,
@@ -89,16 +89,20 @@ impl Reply {
         (self.layout.is_array, self.media_type) = (false, "text/plain; charset=utf-8");
     }
 
-    pub fn begin_pull(&mut self, id: &str, columns: &[Column]) -> Outcome {
-        let answer = Answer::new(self.layout.form, columns)?;
-        self.add(answer.header(id));
-        self.answer = Some(answer);
+    pub fn begin_pull(&mut self, id: &str, query: &PullQuery) -> Outcome {
+        self.begin(id, query.answer(self.layout.form)?);
         Ok(())
     }
 
     pub fn begin_push(&mut self, id: &str, columns: &[Column]) -> Outcome {
         self.is_eager = self.layout.form != Form::QueryStream;
-        self.begin_pull(id, columns)
+        self.begin(id, Arc::new(Answer::new(self.layout.form, columns)?));
+        Ok(())
+    }
+
+    fn begin(&mut self, id: &str, answer: Arc<Answer>) {
+        self.add(answer.header(id));
+        self.answer = Some(answer);
     }
 
     pub async fn row(&mut self, row: &[Value], is_tombstone: bool) -> Outcome {

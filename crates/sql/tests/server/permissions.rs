@@ -133,6 +133,8 @@ async fn a_caller_sees_and_changes_only_what_the_acls_allow() {
     let id = ada.create(&format!("CREATE TYPE t AS INT; {pay} {ORDERS} {PER_CITY}")).await;
     let schema = schemas.version("pay-value", Version::Latest, Deleted::Hidden).await.unwrap().id;
     ada.order(&["Ulm"]).await;
+    // The cache then has the plan of the first query below.
+    ada.expect("SELECT * FROM per_city;", json!([["Ulm", 1]])).await;
 
     for sql in ["SELECT * FROM per_city;", "SELECT * FROM orders EMIT CHANGES;", "PRINT orders;"] {
         bob.refused("/query", sql, 403, DENIED).await;
@@ -228,6 +230,7 @@ async fn a_caller_sees_and_changes_only_what_the_acls_allow() {
         ("ada", "CREATE CONNECTOR", "connector C", "failed with 400"),
         ("bob", "DROP STREAM/TABLE", "stream MINE", "succeeded"),
         ("bob", "DROP STREAM/TABLE", "topic orders", "denied: lacks WRITE"),
+        ("bob", "SELECT", "topic PER_CITY", "denied: lacks READ"),
         ("bob", "PRINT", "topic orders", "denied: lacks READ"),
     ] {
         let user = format!("principal=\"User:{user}\"");

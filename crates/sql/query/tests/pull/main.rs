@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may panic")]
 
+mod cache;
+
 use headwater_formats::Value;
 use headwater_sql_expr::Functions;
 use headwater_sql_formats::MemoryRegistry;
@@ -13,6 +15,21 @@ use std::sync::{Arc, LazyLock};
 
 static FUNCTIONS: LazyLock<Arc<Functions>> = LazyLock::new(Arc::default);
 
+fn apply(catalog: &mut Catalog, sql: &str, sequence: u64) {
+    let environment = Environment {
+        functions: FUNCTIONS.clone(),
+        registry: Arc::new(MemoryRegistry::default()),
+        settings: &Settings::default(),
+        topics: &BTreeMap::new(),
+        sequence,
+        now_ms: 0,
+    };
+    let statement = parse_statement(sql, &Types::new()).unwrap();
+    for change in plan(&statement, catalog, &environment).unwrap().changes {
+        catalog.apply(&change.key, change.value.as_deref());
+    }
+}
+
 fn plan_with(sql: &str, off: &str) -> Result<PullQuery, String> {
     let (mut catalog, mut settings) = (Catalog::default(), Settings::default());
     for (create, topic) in [
@@ -22,18 +39,7 @@ fn plan_with(sql: &str, off: &str) -> Result<PullQuery, String> {
     ] {
         let sql =
             format!("CREATE {create} WITH (kafka_topic='{topic}', format='JSON', partitions=1);");
-        let environment = Environment {
-            functions: FUNCTIONS.clone(),
-            registry: Arc::new(MemoryRegistry::default()),
-            settings: &settings,
-            topics: &BTreeMap::new(),
-            sequence: 0,
-            now_ms: 0,
-        };
-        let statement = parse_statement(&sql, &Types::new()).unwrap();
-        for change in plan(&statement, &catalog, &environment).unwrap().changes {
-            catalog.apply(&change.key, change.value.as_deref());
-        }
+        apply(&mut catalog, &sql, 0);
     }
     settings.set(off, "false");
     let Ok(Statement::Query(query)) = parse_statement(sql, &Types::new()) else {
@@ -173,6 +179,10 @@ fn each_form_has_its_header_and_its_end() {
         serde_json::json!({"queryId": "q", "columnNames": ["ID"], "columnTypes": ["INTEGER"]});
     assert_eq!((parse(stream.header("q")), stream.ending(Ending::Completed)), (header, None));
     let protobuf = Answer::new(Form::Protobuf, &columns).unwrap();
+    let header = parse(protobuf.header("q"));
+    let text = |name: &str| header.pointer(&format!("/header/{name}")).unwrap().as_str().unwrap();
+    assert_eq!([text("queryId"), text("schema")], ["q", "`ID` INTEGER KEY"]);
+    assert!(text("protoSchema").contains("int32 ID = 1;"));
     assert_eq!(protobuf.row(&[1.into()]).unwrap(), r#"{"row":{"protobufBytes":"CAE="}}"#);
     let error = parse(protobuf.error(50_000, "gone"));
     assert_eq!(error.pointer("/errorMessage/message").unwrap(), "gone");

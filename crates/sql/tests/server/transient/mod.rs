@@ -60,6 +60,38 @@ async fn a_push_query_joins_the_whole_table_and_ends_with_its_topic() {
 }
 
 #[tokio::test]
+async fn a_repeated_lookup_follows_its_variables_and_its_table() {
+    let cluster = Cluster::start();
+    let (_server, client) = cluster.server("a", &[]).await;
+    let last = "CREATE OR REPLACE TABLE last AS SELECT id, LATEST_BY_OFFSET(city) AS city \
+                FROM orders GROUP BY id;";
+    client.run(&format!("{ORDERS} {last}")).await;
+    // The answer has several parts, so it begins before the lookups end.
+    let long = "x".repeat(70_000);
+    client.order(&[&long, &long, &long, "Ulm"]).await;
+    client
+        .expect("SELECT city FROM last WHERE id IN (0, 1, 2);", json!([[long], [long], [long]]))
+        .await;
+    let lookup = "SELECT * FROM last WHERE id = 3;";
+    client.expect(lookup, json!([[3, "Ulm"]])).await;
+    for (column, id, row) in [("id", 3, "[3]"), ("city", 3, r#"["Ulm"]"#), ("id", 1, "[1]")] {
+        let sql = "SELECT ${column} FROM last WHERE id = ${id};";
+        let body = json!({"sql": sql, "sessionVariables": {"column": column, "id": id}});
+        let (_, text) = client.send("POST", "/query-stream", body.to_string()).await;
+        assert_eq!(text.lines().last(), Some(row));
+    }
+
+    client.run("DROP TABLE last DELETE TOPIC;").await;
+    client.refused("/query-stream", lookup, 400, "LAST").await;
+    let table = "CREATE OR REPLACE TABLE last WITH (kafka_topic='again') AS SELECT id, COUNT(*) AS n \
+                 FROM orders GROUP BY id;";
+    client.run(&format!("SET 'auto.offset.reset'='earliest'; {table}")).await;
+    client.expect(lookup, json!([[3, 1]])).await;
+    client.run(&table.replace("AS n", "AS n, AS_VALUE(id) AS more")).await;
+    until(true, async || client.post("/query-stream", lookup).await.1.contains("MORE")).await;
+}
+
+#[tokio::test]
 async fn an_open_request_gets_an_acknowledgement_for_each_row_until_its_target_goes() {
     let cluster = Cluster::start();
     let (_server, client) = cluster.server("a", &[("request.body.timeout.ms", "600000")]).await;
