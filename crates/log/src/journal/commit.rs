@@ -42,12 +42,25 @@ pub struct Commit {
 #[derive(Clone, Debug)]
 pub struct Reclaim {
     journal: Arc<Journal>,
-    busy: Option<Vec<Arc<dyn DiskFile>>>,
+    part: Part,
+}
+
+/// The files that a [`Reclaim`] syncs.
+#[derive(Clone, Debug)]
+enum Part {
+    All,
+    /// Those that are due: see [`pacing`](super::pacing).
+    Step,
+    BusyLog(Vec<Arc<dyn DiskFile>>),
 }
 
 impl Reclaim {
     pub(super) fn of(journal: &Arc<Journal>) -> Self {
-        Self { journal: Arc::clone(journal), busy: None }
+        Self { journal: Arc::clone(journal), part: Part::All }
+    }
+
+    pub(super) fn step(journal: &Arc<Journal>) -> Self {
+        Self { journal: Arc::clone(journal), part: Part::Step }
     }
 
     /// Does it, on this thread.
@@ -55,7 +68,11 @@ impl Reclaim {
     /// # Errors
     /// When a sync fails; the journal takes nothing more then.
     pub(crate) fn run(&self) -> Result<(), DiskError> {
-        let Some(files) = &self.busy else { return self.journal.reclaim() };
+        let files = match &self.part {
+            Part::All => return self.journal.reclaim(),
+            Part::Step => return self.journal.reclaim_step(),
+            Part::BusyLog(files) => files,
+        };
         let synced = self.journal.sync(files.clone(), &[]);
         self.journal.is_writing_back.store(false, Ordering::Relaxed);
         synced
@@ -239,7 +256,8 @@ impl Commit {
         if let Some((_, vouch)) = entries.iter().find(|(entry, _)| is_busy(entry))
             && !is_writing_back.swap(true, Ordering::Relaxed)
         {
-            let task = Reclaim { busy: Some(vouch.files.to_vec()), ..Reclaim::of(&self.journal) };
+            let task =
+                Reclaim { part: Part::BusyLog(vouch.files.to_vec()), ..Reclaim::of(&self.journal) };
             if self.journal.disk.submit(NO_TOKEN, DiskTask::Reclaim(task)).is_err() {
                 is_writing_back.store(false, Ordering::Relaxed);
             }

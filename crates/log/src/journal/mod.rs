@@ -7,8 +7,8 @@
 //! far ([`Fact::Known`]).
 //!
 //! There are two files, used in turn. When one is full the other is begun anew, which needs that
-//! all it vouched for was synced in its own files meanwhile: a task that is submitted when a file
-//! is left, so that nobody waits for it in the ordinary case. A file begins with what is known of
+//! all it vouched for was synced in its own files meanwhile: background tasks do that
+//! ([`reclaim`], [`pacing`]), so that nobody waits for it in the ordinary case. A file begins with what is known of
 //! every log whose checkpointed recovery point is behind that.
 //!
 //! Whatever makes a frame that was written before untrue is written to the journal, durably, before
@@ -20,6 +20,8 @@ pub(crate) mod commit;
 mod frame;
 mod halves;
 mod idle;
+mod pacing;
+mod reclaim;
 mod replay;
 mod unsynced;
 mod write;
@@ -30,12 +32,13 @@ pub use replay::ReplaySummary;
 pub(crate) use replay::{Replay, SYNCS_FEW, sync_file_system};
 pub(crate) use unsynced::{Journalable, Unsynced};
 
-use crate::disk::{BlockAppender, Disk, DiskError, DiskFile, DiskTask, NO_TOKEN, OpenMode};
+use crate::disk::{BlockAppender, Disk, DiskError, DiskFile, DiskTask, OpenMode};
 use crate::log::LogIdentity;
 use bytes::Bytes;
 use frame::{HEADER_BYTES, MARK_BYTES, frame_bytes, header, put_frame};
 use halves::{Half, Halves};
 use headwater_types::{EndOffset, PartitionIndex, TopicId, buggify};
+use pacing::Pacing;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -61,8 +64,6 @@ const FILES_FEW: usize = 256;
 /// Memory that sets waiting for their sync may hold in all logs of a folder.
 pub(super) const RETAINED_BYTES_MAX: usize = 64 << 20;
 
-/// Files, and folders, that are synced together when a file of the journal is to be used again.
-const RECLAIMED_AT_ONCE: usize = 64;
 /// Deleted partitions that are remembered.
 const FORGOTTEN_MAX: usize = 64 * 1024;
 
@@ -121,6 +122,8 @@ struct Writer {
     seed: u64,
     /// Where the next frame goes.
     position: u64,
+    /// The most that the current file may grow to.
+    bytes_max: u64,
     reserved: u64,
     /// Up to here the current file was given zeros, where it was shorter.
     zeroed: u64,
@@ -144,6 +147,7 @@ struct Books {
     current: Half,
     /// Partitions that are gone: a commit that was under way says nothing of them any more.
     forgotten: BTreeSet<Key>,
+    pacing: Pacing,
 }
 
 /// What must be synced before a journal file is begun anew, with the addition that last asked for
@@ -161,20 +165,6 @@ struct Vouched {
 impl Vouched {
     fn is_synced(&self) -> bool {
         self.files.is_empty() && self.folders.is_empty()
-    }
-}
-
-impl Books {
-    /// Some of what a file vouches for since the `latest` addition or longer.
-    fn due(&self, half: Half, latest: u64) -> Pending {
-        let vouched = self.vouched.of(half);
-        let files = vouched.files.values().filter(|(asked, _)| *asked <= latest);
-        let folders = vouched.folders.iter().filter(|(_, asked)| **asked <= latest);
-        Pending {
-            files: files.take(RECLAIMED_AT_ONCE).map(|(_, file)| Arc::clone(file)).collect(),
-            folders: folders.take(RECLAIMED_AT_ONCE).map(|(folder, _)| folder.clone()).collect(),
-            latest,
-        }
     }
 }
 
@@ -425,15 +415,6 @@ impl Journal {
         Ok(())
     }
 
-    /// Whatever the file that was left vouches for is synced while the other one is filled.
-    fn after_write(self: &Arc<Self>, began: bool) {
-        if began {
-            // Where the queue is full, whoever needs that file syncs it.
-            let task = DiskTask::Reclaim(Reclaim::of(self));
-            let _ = self.disk.submit(NO_TOKEN, task);
-        }
-    }
-
     /// A sync in the folder has failed: nothing more is taken. What a file vouches for must not be
     /// believed to be synced by a second try.
     pub fn fail(&self, error: &DiskError) {
@@ -446,34 +427,11 @@ impl Journal {
         self.failure.get().map_or(Ok(()), |failure| Err(failure.clone()))
     }
 
-    /// Syncs everything that a file which is not written now vouches for.
-    ///
-    /// # Errors
-    /// When a sync fails, which is final for the folder.
-    pub fn reclaim(&self) -> Result<(), DiskError> {
-        let left = self.books.lock().current.other();
-        self.sync_vouched(left)
-    }
-
     fn sync(&self, files: Vec<Arc<dyn DiskFile>>, folders: &[PathBuf]) -> Result<(), DiskError> {
         self.check_not_failed()?;
         let synced = self.disk.run(&DiskTask::Sync { files, folders: Vec::new() });
         let synced = synced.and_then(|()| sync_folders(&*self.disk, folders));
         synced.inspect_err(|error| self.fail(error))
-    }
-
-    fn sync_vouched(&self, half: Half) -> Result<(), DiskError> {
-        let _one_at_a_time = self.reclaiming.lock();
-        let latest = self.books.lock().additions;
-        loop {
-            // A clean stop may have synced the rest meanwhile, with one call for all.
-            let due = self.books.lock().due(half, latest);
-            if due.files.is_empty() && due.folders.is_empty() {
-                return Ok(());
-            }
-            self.sync(due.files.clone(), &due.folders)?;
-            self.note_synced(&due);
-        }
     }
 
     /// The whole file system was synced after the `latest` addition: neither file vouches any more for what it
@@ -522,8 +480,12 @@ impl Journal {
     /// Makes sure that `bytes` fit into the current file, beginning the other one if they do not.
     /// Returns whether one was begun.
     fn make_room(&self, writer: &mut Writer, bytes: u64) -> Result<bool, DiskError> {
-        let files_count = self.books.lock().vouched.of(writer.current).files.len();
-        let fits = writer.position.saturating_add(bytes) <= self.file_bytes
+        let mut books = self.books.lock();
+        books.pacing.note_write(writer.position);
+        let files_count = books.vouched.of(writer.current).files.len();
+        let bytes_max = if books.syncs_left() > 0 { writer.bytes_max } else { self.file_bytes };
+        drop(books);
+        let fits = writer.position.saturating_add(bytes) <= bytes_max.max(self.file_bytes)
             && !buggify::fires("journal: a file is full");
         // What is larger than a file has one for itself.
         let empty = writer.position <= HEADER_BYTES as u64;
@@ -549,6 +511,10 @@ impl Journal {
         vouched.segments.clear();
         vouched.mentioned.clear();
         books.current = next;
+        // Each file that waits for its sync keeps a handle.
+        let spread = if self.disk.handles_are_scarce() { 0 } else { books.syncs_left() };
+        books.pacing.begin_file(self.file_bytes, spread);
+        writer.bytes_max = books.pacing.bytes_max();
         drop(books);
         writer.current = next;
         writer.generation += 1;

@@ -45,7 +45,7 @@ impl Journal {
         let end = writer.position.saturating_add(bytes as u64);
         if end > writer.reserved {
             // It is only for speed: a journal also grows without.
-            writer.reserved = end.next_multiple_of(RESERVED_BYTES).min(self.file_bytes).max(end);
+            writer.reserved = end.next_multiple_of(RESERVED_BYTES).min(writer.bytes_max).max(end);
             let _ = file.reserve(writer.reserved);
         }
         let written = if file.fd().is_some() || buggify::fires("journal: whole blocks are written")
@@ -63,11 +63,13 @@ impl Journal {
         if let Err(error) = written {
             if began {
                 // It may lack its header: nothing is to come behind that.
-                writer.position = self.file_bytes;
+                writer.position = writer.bytes_max;
             }
             return Err(error);
         }
-        if end > writer.zeroed && entries.iter().any(|(entry, _)| !entry.data.is_empty()) {
+        // Zeros would double the writes of a file that grows beyond its usual size, just when the disk is busy.
+        let lacks_zeros = end > writer.zeroed && end < self.file_bytes;
+        if lacks_zeros && entries.iter().any(|(entry, _)| !entry.data.is_empty()) {
             let ahead = end.clamp(ZEROS_BYTES_MIN, ZEROS_BYTES_MAX);
             writer.zeroed = end.saturating_add(ahead).min(self.file_bytes);
             file.write_zeros(end, writer.zeroed);

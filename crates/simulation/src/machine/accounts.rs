@@ -6,6 +6,8 @@ use headwater_node::IN_FLIGHT_MAX;
 
 /// Bytes by which a file of the journal may pass its size: it takes one commit whole, behind its opening.
 const JOURNAL_EXCESS_BYTES: u64 = 1 << 20;
+/// A file of the journal grows to so many times its size while the other one needs many syncs.
+const JOURNAL_GROWTH_MAX: u64 = 8;
 
 /// Open files that a replica may have. Its journal holds the files that it has not synced yet.
 const FILES_PER_REPLICA: u64 = 32;
@@ -41,7 +43,7 @@ impl Machine {
             account(
                 "bytes in a file of the journal",
                 journals.map(|(_, length)| *length).max().unwrap_or(0),
-                self.config.journal_bytes + JOURNAL_EXCESS_BYTES,
+                self.config.journal_bytes * JOURNAL_GROWTH_MAX + JOURNAL_EXCESS_BYTES,
             ),
             account(
                 "open files",

@@ -2,6 +2,7 @@
 
 mod closing;
 mod real_disk;
+mod reclaiming;
 
 use crate::common::*;
 use headwater_log::*;

@@ -1,0 +1,118 @@
+//! Spreads the syncs that free one file of the journal over the commits to the other.
+//!
+//! A file may stand for thousands of segments. If they are all synced at once, commits wait behind them, and under a high
+//! load the next file is full before they end. So they are synced one by one between commits, and the current file grows
+//! meanwhile. A longer file also lets each sync of a segment cover more records.
+
+/// A file may grow to so many times its usual size.
+const GROWTH_MAX: u64 = 8;
+/// A file may grow by its usual size for every so many syncs. Fewer syncs are not spread.
+const SYNCS_PER_GROWTH: u64 = 128;
+/// While there is room, one sync follows so many writes.
+const WRITES_PER_SYNC: u32 = 4;
+
+/// The progress of the current file, and of the syncs for the other one.
+#[derive(Debug, Default)]
+pub(super) struct Pacing {
+    /// The syncs that were needed when the current file was begun. 0 if they are not spread.
+    syncs: u64,
+    /// The bytes that the current file may have while syncs are left.
+    bytes_max: u64,
+    position: u64,
+    /// Since the last task began.
+    writes: u32,
+    has_task: bool,
+}
+
+impl Pacing {
+    /// A file of usually `file_bytes` is begun, and the other one needs so many syncs.
+    pub fn begin_file(&mut self, file_bytes: u64, syncs: usize) {
+        let syncs = if syncs as u64 > SYNCS_PER_GROWTH { syncs as u64 } else { 0 };
+        let parts = syncs.clamp(SYNCS_PER_GROWTH, SYNCS_PER_GROWTH * GROWTH_MAX);
+        let bytes_max = file_bytes.saturating_mul(parts) / SYNCS_PER_GROWTH;
+        *self = Self { syncs, bytes_max, has_task: self.has_task, ..Self::default() };
+    }
+
+    pub fn is_spread(&self) -> bool {
+        self.syncs > 0
+    }
+
+    pub fn bytes_max(&self) -> u64 {
+        self.bytes_max
+    }
+
+    /// The current file is written at this position.
+    pub fn note_write(&mut self, position: u64) {
+        self.position = position;
+        self.writes = self.writes.saturating_add(1);
+    }
+
+    /// Whether a task has to begin now. It calls [`end_task`](Self::end_task) at its end.
+    pub fn begin_task(&mut self, left: usize) -> bool {
+        let is_due = self.writes >= WRITES_PER_SYNC || self.overdue(left) > 0;
+        let begins = self.is_spread() && left > 0 && is_due && !self.has_task;
+        if begins {
+            (self.writes, self.has_task) = (0, true);
+        }
+        begins
+    }
+
+    pub fn end_task(&mut self) {
+        self.has_task = false;
+    }
+
+    /// How many of the syncs that are left should have ended by now. At a steady pace, all end while an eighth of the
+    /// file's room is still free.
+    pub fn overdue(&self, left: usize) -> usize {
+        let deadline = self.bytes_max - self.bytes_max / 8;
+        let room = deadline.saturating_sub(self.position);
+        let allowed = self.syncs.saturating_mul(room).div_ceil(deadline.max(1));
+        left.saturating_sub(usize::try_from(allowed).unwrap_or(usize::MAX))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FILE_BYTES: u64 = 32 << 20;
+
+    /// Writes until no sync is left. Gives the size of the file, and the most syncs that followed one write.
+    fn run(syncs: usize, write_bytes: u64) -> (u64, usize) {
+        let (mut pacing, mut left, mut position, mut most) = (Pacing::default(), syncs, 0, 0);
+        pacing.begin_file(FILE_BYTES, syncs);
+        while left > 0 {
+            pacing.note_write(position);
+            position += write_bytes;
+            if pacing.begin_task(left) {
+                assert!(!pacing.begin_task(left), "one task runs at a time");
+                let count = pacing.overdue(left).max(1);
+                (left, most) = (left - count, most.max(count));
+                pacing.end_task();
+            }
+        }
+        assert!(position <= pacing.bytes_max());
+        (position, most)
+    }
+
+    #[test]
+    fn a_file_grows_only_under_a_high_load_on_many_logs() {
+        assert_eq!(run(1_000, 1_000), (4_000_000, 1));
+        assert_eq!(run(1_000, 16_000), (64_000_000, 1));
+        let (bytes, most) = run(1_000, 1_000_000);
+        assert!(bytes > 6 * FILE_BYTES && most == 5, "{bytes}, {most}");
+        assert!(run(100_000, 1_000_000).0 <= GROWTH_MAX * FILE_BYTES);
+    }
+
+    #[test]
+    fn few_syncs_are_not_spread() {
+        let mut pacing = Pacing::default();
+        for (syncs, is_spread) in [(0, false), (128, false), (129, true)] {
+            pacing.begin_file(FILE_BYTES, syncs);
+            assert_eq!(
+                (pacing.is_spread(), pacing.bytes_max() > FILE_BYTES),
+                (is_spread, is_spread)
+            );
+        }
+    }
+}

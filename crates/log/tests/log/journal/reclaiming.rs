@@ -1,0 +1,52 @@
+//! A file of the journal that stands for many logs is freed step by step.
+
+use super::*;
+
+const LOGS: usize = 300;
+const FILE_BYTES: u64 = 64 * 1024;
+
+/// Commits one append to each log in turn. With `has_threads`, the background tasks run after each commit.
+/// Gives the most syncs of one commit, and of the tasks behind one.
+fn rounds(world: &mut World, appends: std::ops::Range<usize>, has_threads: bool) -> (u64, u64) {
+    let (mut of_commit, mut of_tasks) = (0, 0);
+    for append in appends {
+        world.append(append % LOGS, 100);
+        of_commit = of_commit.max(world.commit());
+        let before = world.disk.syncs();
+        while has_threads && world.disk.run_submitted().is_some() {}
+        of_tasks = of_tasks.max(world.disk.syncs() - before);
+    }
+    (of_commit, of_tasks)
+}
+
+fn assert_a_power_cut_takes_nothing(world: &World) {
+    let after = World::on(world.disk.crash(|_| Fate::Lost), LOGS as i32, FILE_BYTES);
+    assert_eq!(after.ends(), world.ends());
+    for (found, written) in after.logs.iter().zip(&world.logs) {
+        assert_eq!(read_all(found, Offset(0)), read_all(written, Offset(0)));
+    }
+}
+
+#[test]
+fn the_syncs_of_many_logs_are_spread_and_no_commit_waits_for_them() {
+    let mut world = World::new(LOGS as i32, FILE_BYTES);
+    for start in (0..3_500).step_by(700) {
+        let (of_commit, of_tasks) = rounds(&mut world, start..start + 700, true);
+        // The change of the file takes two syncs besides that of the commit.
+        assert!(of_commit <= 3 && (1..=4).contains(&of_tasks), "{of_commit}, {of_tasks}");
+        assert_a_power_cut_takes_nothing(&world);
+    }
+    let bytes = world.files_length(".headwater-journal");
+    assert!((2 * FILE_BYTES + 1..=16 * FILE_BYTES).contains(&bytes), "{bytes} bytes");
+}
+
+#[test]
+fn a_file_stops_growing_if_the_background_syncs_do_not_run() {
+    let mut world = World::new(LOGS as i32, FILE_BYTES);
+    let (of_commit, _) = rounds(&mut world, 0..4_500, false);
+    assert!(of_commit >= LOGS as u64, "{of_commit}");
+    for name in [".headwater-journal-0", ".headwater-journal-1"] {
+        assert!(world.files_length(name) <= 8 * FILE_BYTES);
+    }
+    assert_a_power_cut_takes_nothing(&world);
+}
