@@ -5,6 +5,9 @@ use bytes::Bytes;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
+/// Bytes that [`FileSlice::load`] reads at once.
+const LOADED_BYTES: usize = 64 * 1024;
+
 /// A range of an open file. The file stays open (and, when it is removed meanwhile, stays readable)
 /// as long as the slice lives.
 #[derive(Clone, Debug)]
@@ -21,6 +24,31 @@ impl FileSlice {
     /// The descriptor to give to sendfile, where there is one.
     pub fn fd(&self) -> Option<BorrowedFd<'_>> {
         self.file.fd()
+    }
+
+    /// Whether the page cache lacks the last byte, so that sending the range would wait for the disk. This never waits.
+    /// It is false if the system cannot tell.
+    #[doc(hidden)]
+    pub fn is_uncached(&self) -> bool {
+        #[cfg(target_os = "linux")]
+        if let (Some(fd), Some(last)) = (self.fd(), self.length.checked_sub(1)) {
+            use rustix::io::{Errno, ReadWriteFlags, preadv2};
+            let (mut byte, position) = ([0], self.position + u64::from(last));
+            let into = &mut [std::io::IoSliceMut::new(&mut byte)];
+            return preadv2(fd, into, position, ReadWriteFlags::NOWAIT) == Err(Errno::AGAIN);
+        }
+        self.fd().is_none() && headwater_types::buggify::fires("log: data is not cached")
+    }
+
+    /// Reads the range into the page cache. It stops at an error, which the next reader meets again.
+    #[doc(hidden)]
+    pub fn load(mut self) {
+        let mut piece = vec![0; LOADED_BYTES];
+        while self.length > 0
+            && let Ok(read @ 1..) = self.file.read_at(&mut piece, self.position)
+        {
+            self.consume(read);
+        }
     }
 
     /// Takes bytes away from the front, after they were sent.

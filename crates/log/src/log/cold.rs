@@ -8,7 +8,7 @@ use super::Log;
 use super::scan::{Scanner, Step, WINDOW_WHOLE};
 use super::segment::relative;
 use super::verified::CHUNK_BYTES;
-use crate::disk::DiskFile;
+use crate::disk::{DiskFile, FileSlice};
 use crate::error::ReadError;
 use headwater_types::{Offset, buggify};
 use std::ops::Range;
@@ -51,24 +51,14 @@ impl Log {
     /// The first chunk that a read of so many bytes from an offset would have to check. `None` also if the files cannot be
     /// read, because the read then reports that.
     pub fn cold_chunk(&self, from: Offset, bytes: usize) -> Option<ColdChunk> {
-        let segment = match self.active.as_ref().filter(|active| active.base <= from.0) {
-            Some(active) if active.tail.from(from.0).is_some() => return None,
-            Some(active) => active.base,
-            None => *self.sealed.range(..=from.0).next_back()?.0,
-        };
+        let segment = self.segment_before_tail(from)?;
         let verified = self.verified(segment)?;
         let is_small =
             || verified.cold_bytes() < COLD_BYTES_MIN && !buggify::fires("log: data is cold");
         if !self.log_end.covers(from) || verified.cold_bytes() == 0 || is_small() {
             return None;
         }
-        let start = match self.cursors.find(segment, from.0) {
-            Some(position) => position,
-            None => {
-                let entry = self.entry_by_offset(segment, relative(segment, from.0)?).ok()?;
-                entry.map_or(0, |entry| entry.position.into())
-            }
-        };
+        let start = self.position_near(segment, from)?;
         let size = self.segment_size(segment);
         // A read also looks at the batch behind its last one, and may look at the last index entry.
         let end = start.saturating_add(bytes as u64).saturating_add(CHUNK_BYTES).min(size);
@@ -101,6 +91,33 @@ impl Log {
             Some(verified) => self.check_chunk(segment, verified, &part, summed),
             None => Ok(()),
         }
+    }
+
+    /// Roughly the part of a file that a read of so many bytes from an offset would send. It is unchecked, and only good for
+    /// filling the page cache. `None` near the end of the log, and if the files cannot be read.
+    #[doc(hidden)]
+    pub fn old_range(&self, from: Offset, bytes: usize) -> Option<FileSlice> {
+        let segment = self.segment_before_tail(from).filter(|_| self.log_end.covers(from))?;
+        let position = self.position_near(segment, from)?;
+        let length = self.segment_size(segment).saturating_sub(position).min(bytes as u64);
+        let (file, length) = (self.log_file(segment).ok()?, u32::try_from(length).ok()?);
+        Some(FileSlice { file, position, length })
+    }
+
+    /// The segment of an offset, unless the log remembers that batch among its newest.
+    fn segment_before_tail(&self, from: Offset) -> Option<i64> {
+        match self.active.as_ref().filter(|active| active.base <= from.0) {
+            Some(active) => active.tail.from(from.0).is_none().then_some(active.base),
+            None => Some(*self.sealed.range(..=from.0).next_back()?.0),
+        }
+    }
+
+    /// A position at or shortly before an offset. It reads no batches.
+    fn position_near(&self, segment: i64, from: Offset) -> Option<u64> {
+        self.cursors.find(segment, from.0).or_else(|| {
+            let entry = self.entry_by_offset(segment, relative(segment, from.0)?).ok()?;
+            Some(entry.map_or(0, |entry| entry.position.into()))
+        })
     }
 
     fn segment_changes(&self) -> u64 {

@@ -65,7 +65,7 @@ use std::sync::{Arc, Weak};
 use thiserror::Error;
 pub(crate) use transactions::{Proof, TransactionalBatch};
 use waiters::Waiters;
-use warming::Warming;
+use warming::{CacheMiss, Warming};
 pub(crate) use watches::ReplicaRead;
 
 /// Why a partition is out of service whose folder can no longer be written to.
@@ -264,6 +264,7 @@ struct State {
     warming: Warming,
     /// When a consumer last read this replica, on the monotonic clock.
     consumed_ms: Option<u64>,
+    cache_miss: Option<CacheMiss>,
     counters: PartitionCounters,
     replicated: ReplicationCounters,
 }
@@ -310,6 +311,7 @@ impl Partition {
                 compacting: Compacting::default(),
                 warming: Warming::default(),
                 consumed_ms: None,
+                cache_miss: None,
                 counters: PartitionCounters::default(),
                 replicated: ReplicationCounters::default(),
             }),

@@ -1,11 +1,12 @@
 //! Has a task read cold data before a fetch or a search by timestamp does, so that neither the partition's lock nor a worker waits for the disk.
 //!
-//! Data is cold if it was not read since the log was opened. A partition has one such task at a time.
+//! Data is cold if it was not read since the log was opened, or if it has left the page cache. A partition has one such task at a time.
 
 use super::phase::Phase;
 use super::{Partition, State};
 use crate::outbox::{Effect, Outbox, Pool};
 use crate::replica_session::Urgency;
+use headwater_log::FileSlice;
 use headwater_types::{Offset, Ticket};
 use std::sync::Arc;
 
@@ -14,6 +15,18 @@ const READ_AHEAD_BYTES: usize = 4 << 20;
 
 /// Chunks that one task checks at most. Tasks of other partitions wait meanwhile.
 const CHUNKS_MAX: usize = 64;
+
+/// Smaller reads do not look into the page cache, because the kernel's readahead serves them.
+const PROBED_BYTES_MIN: usize = 64 * 1024;
+
+/// The last read that has missed the page cache, by its offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum CacheMiss {
+    /// A second look would mislead, because the first one makes the kernel read the page that it looks at.
+    Pending(Offset),
+    /// The read goes ahead now, even if memory is so short that the data is gone again.
+    Loaded(Offset),
+}
 
 /// The state of a partition's task.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -93,6 +106,12 @@ impl Partition {
                 break;
             }
         }
+        if state.cache_miss == Some(CacheMiss::Pending(from)) {
+            if let Some(range) = state.old_range(from, bytes) {
+                parking_lot::MutexGuard::unlocked(&mut state, || range.load());
+            }
+            state.cache_miss = Some(CacheMiss::Loaded(from));
+        }
         state.warming = next;
         // Otherwise the task that has the files wakes them.
         if !matches!(state.phase, Phase::Opening) {
@@ -103,8 +122,30 @@ impl Partition {
 }
 
 impl State {
-    pub(super) fn is_cold(&self, from: Offset, bytes: usize) -> bool {
+    pub(super) fn is_cold(&mut self, from: Offset, bytes: usize) -> bool {
         let Phase::Serving(serving) = &self.phase else { return false };
-        bytes > 0 && serving.log.cold_chunk(from, bytes).is_some()
+        bytes > 0
+            && (serving.log.cold_chunk(from, bytes).is_some() || self.misses_cache(from, bytes))
+    }
+
+    fn misses_cache(&mut self, from: Offset, bytes: usize) -> bool {
+        match self.cache_miss {
+            Some(CacheMiss::Pending(offset)) if offset == from => return true,
+            Some(CacheMiss::Loaded(offset)) if offset == from => return false,
+            _ => {}
+        }
+        // Readers must not replace each other's misses, or none might get on.
+        let misses = bytes >= PROBED_BYTES_MIN
+            && self.warming != Warming::Running
+            && self.old_range(from, bytes).is_some_and(|range| range.is_uncached());
+        if misses {
+            self.cache_miss = Some(CacheMiss::Pending(from));
+        }
+        misses
+    }
+
+    fn old_range(&self, from: Offset, bytes: usize) -> Option<FileSlice> {
+        let Phase::Serving(serving) = &self.phase else { return None };
+        serving.log.old_range(from, bytes)
     }
 }

@@ -1,4 +1,4 @@
-//! A task reads and checks the data that was on disk when a log was opened.
+//! A task reads and checks the data that was on disk when a log was opened, and loads what has left the page cache.
 
 use super::damage::damage;
 use super::leader::{all, fetch, fetched, leader, send_record};
@@ -6,7 +6,7 @@ use super::{broker_with_topic, fetch_request, latest, partitions, values};
 use crate::support::{Broker, produce};
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_protocol::messages::list_offsets::ListOffsetsRequest;
-use headwater_types::ErrorCode;
+use headwater_types::{ErrorCode, buggify};
 
 /// Restarts a broker, opens its logs, and holds the tasks that follow.
 fn restart(broker: &mut Broker) {
@@ -82,4 +82,31 @@ fn a_follower_gets_cold_data_with_the_fetch_that_waits_when_it_is_checked() {
     broker.do_one_task();
     let response = broker.answer::<FetchRequest>(18).expect("it was checked");
     assert_eq!(values(partitions(&response)[0]).len(), 1);
+}
+
+/// A disk in memory misses the page cache only where `buggify` says so.
+#[cfg(debug_assertions)]
+#[test]
+fn a_fetch_that_misses_the_page_cache_waits_for_one_task_and_gets_the_same_records() {
+    let mut broker = broker_with_topic(&[]);
+    for _ in 0..200 {
+        produce(&mut broker, "t", 0, 1);
+    }
+    let consumer = broker.connect();
+    let requests = [0, 1].map(|offset| fetch_request(&[(0, offset)]));
+    let cached = requests.each_ref().map(|request| values(partitions(&broker.ask(12, request))[0]));
+    broker.hold_tasks(true);
+    let mut misses = 0;
+    for (seed, which) in (0..400).zip([0, 1].into_iter().cycle()) {
+        buggify::arm(seed);
+        broker.send_on(consumer, 12, &requests[which]);
+        buggify::disarm();
+        let response = broker.answer_on::<FetchRequest>(consumer, 12).unwrap_or_else(|| {
+            misses += 1;
+            broker.do_one_task();
+            broker.answer_on::<FetchRequest>(consumer, 12).expect("it was loaded")
+        });
+        assert_eq!(values(partitions(&response)[0]), cached[which]);
+    }
+    assert!(misses > 1, "{misses} misses");
 }
