@@ -4,8 +4,10 @@
 //! codec depend on it.
 
 use anyhow::{Context, Result, bail};
+use crc_fast::CrcParams;
 use std::io::{Read, Write};
 use std::net::TcpStream;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 const METADATA: (i16, i16) = (3, 4);
@@ -135,7 +137,7 @@ pub fn keyed_batch(records: u16, key: Option<&[u8]>, value_bytes: u16) -> Vec<u8
     batch.extend(u32::try_from(rest).unwrap_or(0).to_be_bytes());
     batch.extend((-1_i32).to_be_bytes()); // leader epoch
     batch.push(2);
-    batch.extend(crc_fast::crc32_iscsi(&checked).to_be_bytes());
+    batch.extend(crc32c(&checked).to_be_bytes());
     batch.extend(checked);
     batch
 }
@@ -154,9 +156,22 @@ fn text(out: &mut Vec<u8>, text: &str) {
     out.extend(text.as_bytes());
 }
 
+/// `crc_fast::crc32_iscsi` would be inlined into this unoptimised program, and take 30 times as long.
+pub fn crc32c(bytes: &[u8]) -> u32 {
+    static CASTAGNOLI: LazyLock<CrcParams> = LazyLock::new(|| {
+        CrcParams::new("CRC-32C", 32, 0x1EDC_6F41, 0xFFFF_FFFF, true, 0xFFFF_FFFF, 0xE306_9283)
+    });
+    crc_fast::checksum_with_params(*CASTAGNOLI, bytes) as u32
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_checksum_is_castagnolis() {
+        assert_eq!(crc32c(b"123456789"), 0xE306_9283);
+    }
 
     #[test]
     fn the_batch_states_its_own_length() {

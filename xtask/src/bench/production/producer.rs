@@ -89,7 +89,7 @@ impl Template {
 
 /// Computes the checksum of a batch.
 pub fn checksum(batch: &[u8]) -> u32 {
-    crc_fast::crc32_iscsi(batch.get(ATTRIBUTES_AT..).unwrap_or_default())
+    wire::crc32c(batch.get(ATTRIBUTES_AT..).unwrap_or_default())
 }
 
 /// The base offset in the response to a produce request.
