@@ -33,7 +33,9 @@ fn the_syncs_of_many_logs_are_spread_and_no_commit_waits_for_them() {
     for start in (0..3_500).step_by(700) {
         let (of_commit, of_tasks) = rounds(&mut world, start..start + 700, true);
         // The change of the file takes two syncs besides that of the commit.
-        assert!(of_commit <= 3 && (1..=4).contains(&of_tasks), "{of_commit}, {of_tasks}");
+        assert!(of_commit <= 3, "{of_commit}");
+        // A new log needs up to four syncs. The opening takes 5 % of so small a file, so that share is due at once.
+        assert!((1..=4 * LOGS as u64 / 20).contains(&of_tasks), "{of_tasks}");
         assert_a_power_cut_takes_nothing(&world);
     }
     let bytes = world.files_length(".headwater-journal");
