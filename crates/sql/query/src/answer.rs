@@ -38,8 +38,8 @@ pub enum Ending {
 pub struct Answer {
     form: Form,
     columns: Vec<Column>,
-    /// The header before and after the query's id.
-    header: (String, String),
+    /// The header before and after the query's id. The id comes first, because the .NET client finds the header by it.
+    header: (&'static str, String),
     protobuf: Option<RowWriter>,
 }
 
@@ -57,17 +57,17 @@ impl Answer {
             let unused: Arc<dyn Registry> = Arc::new(MemoryRegistry::default());
             let schema = layout.schema().map_err(PullError::new)?;
             let schema = schema.map(|it| it.canonical().to_owned()).unwrap_or_default();
-            proto_schema = format!(r#""protoSchema":{},"#, json!(schema));
+            proto_schema = format!(r#","protoSchema":{}"#, json!(schema));
             protobuf = Some(layout.writer(&unused).map_err(PullError::new)?);
         }
         let each = |print: fn(&Column) -> String| Vec::from_iter(columns.iter().map(print));
         let header = if form == Form::QueryStream {
             let names = json!(each(|it| it.name.clone()));
             let types = json!(each(|it| it.ty.to_string()));
-            (format!(r#"{{"columnNames":{names},"columnTypes":{types},"#), "}".to_owned())
+            ("{", format!(r#","columnNames":{names},"columnTypes":{types}}}"#))
         } else {
             let schema = json!(each(Column::to_string).join(", "));
-            (format!(r#"{{"header":{{{proto_schema}"#), format!(r#","schema":{schema}}}}}"#))
+            (r#"{"header":{"#, format!(r#","schema":{schema}{proto_schema}}}}}"#))
         };
         Ok(Self { form, columns: columns.to_vec(), header, protobuf })
     }
@@ -75,7 +75,7 @@ impl Answer {
     /// The first value of the answer.
     pub fn header(&self, query_id: &str) -> String {
         let ((before, after), id) = (&self.header, serde_json::to_string(query_id));
-        [before.as_str(), r#""queryId":"#, &id.unwrap_or_default(), after].concat()
+        [*before, r#""queryId":"#, &id.unwrap_or_default(), after].concat()
     }
 
     /// A row.

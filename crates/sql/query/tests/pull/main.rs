@@ -175,9 +175,9 @@ fn each_form_has_its_header_and_its_end() {
     let columns = [Column::key("ID", SqlType::Integer)];
     let parse = |text: String| text.parse::<serde_json::Value>().unwrap();
     let stream = Answer::new(Form::QueryStream, &columns).unwrap();
-    let header =
-        serde_json::json!({"queryId": "q", "columnNames": ["ID"], "columnTypes": ["INTEGER"]});
-    assert_eq!((parse(stream.header("q")), stream.ending(Ending::Completed)), (header, None));
+    let header = r#"{"queryId":"q","columnNames":["ID"],"columnTypes":["INTEGER"]}"#;
+    assert_eq!(stream.header("q"), header);
+    assert_eq!(stream.ending(Ending::Completed), None);
     let protobuf = Answer::new(Form::Protobuf, &columns).unwrap();
     let header = parse(protobuf.header("q"));
     let text = |name: &str| header.pointer(&format!("/header/{name}")).unwrap().as_str().unwrap();
