@@ -472,6 +472,10 @@ impl Journal {
             // Where only space is missing nothing is lost: what was written is written over.
             if !error.lacks_only_room() {
                 self.failure.get_or_init(|| error.clone());
+            } else if entries.len() == 1 {
+                // The file stops growing, so that a deletion can use the other one's space. A longer write may have left
+                // complete frames here, which the next write must replace.
+                writer.bytes_max = self.file_bytes;
             }
         }
         result

@@ -52,3 +52,19 @@ fn a_file_stops_growing_if_the_background_syncs_do_not_run() {
     }
     assert_a_power_cut_takes_nothing(&world);
 }
+
+/// Otherwise no deletion could be noted, and the disk would stay full.
+#[test]
+fn a_file_that_cannot_grow_on_a_full_disk_gives_way_to_the_other_one() {
+    let mut world = World::new(LOGS as i32, FILE_BYTES);
+    for append in 0..4_500 {
+        if world.files_length(".headwater-journal") > 2 * FILE_BYTES {
+            break;
+        }
+        rounds(&mut world, append..append + 1, false);
+    }
+    world.disk.plan_failures(|plan| plan.capacity_bytes = Some(0));
+    assert!(world.folder.forget_end(&of(0)).is_err(), "the file has tried to grow");
+    world.folder.forget_end(&of(0)).unwrap();
+    assert_a_power_cut_takes_nothing(&world);
+}
