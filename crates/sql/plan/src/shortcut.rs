@@ -26,7 +26,8 @@ pub(crate) fn add(
 ) -> Result<(), SqlError> {
     let (query, functions) = (select.query, &cx.binder.functions);
     let [source] = select.sources else { return Ok(()) };
-    if !(is_plain(source) && is_plain(sink) && source.keys_count() == sink.keys_count())
+    if ![source, sink].into_iter().all(is_plain)
+        || source.keys_count() != sink.keys_count()
         || !query.partition_by.is_empty()
         || expressions(query).any(|it| calls(it, FunctionKind::Table, functions).next().is_some())
         || cx.settings.get(RESULT_PARTITIONS).is_some()
