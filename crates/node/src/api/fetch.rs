@@ -2,7 +2,7 @@
 //!
 //! An answer is given at once when there is enough, when an error or a hint has to be told, or when
 //! the reader does not want to wait. Else the request parks: each move of a high watermark it looks
-//! at wakes it, and what it had read is read anew, so that an answer is always of one moment.
+//! at wakes it. It then reads again, except for the partitions that were empty and have not moved.
 //!
 //! Other brokers copy their partitions with the same request: see [`replica`].
 
@@ -109,7 +109,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<Fetch
     };
     let selects = call.view.settings.selects_replica_by_rack && !request.rack_id.is_empty();
     let rack = selects.then(|| owned(&request.rack_id));
-    let waiting = Waiting { plan, limits, rack, registered: Vec::new() };
+    let waiting = Waiting { plan, limits, rack, registered: Vec::new(), empty: Vec::new() };
     let wait_ms = i64::from(request.max_wait_ms).clamp(0, WAIT_MAX_MS);
     once_readable(call, waiting, wait_ms, DISK_WAITS_MAX)
 }
@@ -156,10 +156,8 @@ fn answer_or_wait(
         return Answer::Now(waiting.answer(call, reading));
     }
     let Some(ticket) = call.ticket() else { return Answer::Now(waiting.answer(call, reading)) };
-    for partition in reading.partitions() {
-        partition.wait_for_move(ticket);
-        waiting.registered.push(Arc::clone(partition));
-    }
+    waiting.registered = reading.results.into_iter().map(|one| one.partition).collect();
+    waiting.registered.iter().flatten().for_each(|partition| partition.wait_for_move(ticket));
     // What came in between the reading and the registration must not be slept through.
     let reading = waiting.read(call, Cold::Read);
     if reading.answers_at_once(&waiting.limits) {
@@ -167,6 +165,7 @@ fn answer_or_wait(
         waiting.retire(call.node, ticket);
         return Answer::Now(response);
     }
+    waiting.empty = reading.into_empty();
     Answer::Later { parked: Box::new(waiting), deadline_ms: Some(call.now.deadline_after(wait_ms)) }
 }
 
@@ -232,8 +231,10 @@ struct Waiting {
     limits: Limits,
     /// The consumer's rack, if this broker names followers there.
     rack: Option<Str>,
-    /// Where it is on the list.
-    registered: Vec<Arc<Partition>>,
+    /// For each entry of the plan, the partition that has this fetch on its list.
+    registered: Vec<Option<Arc<Partition>>>,
+    /// For each entry of the plan, its result of the last pass if that had no records.
+    empty: Vec<Option<PartitionResult>>,
 }
 
 /// The outcome for one partition.
@@ -262,6 +263,13 @@ impl Reading {
             || self.bytes >= limits.bytes_min.min(limits.bytes_max)
     }
 
+    /// Keeps only the results without records, because the others hold files open.
+    fn into_empty(self) -> Vec<Option<PartitionResult>> {
+        let is_empty =
+            |one: &PartitionResult| one.result.as_ref().is_ok_and(|read| read.records.bytes == 0);
+        self.results.into_iter().map(|one| Some(one).filter(is_empty)).collect()
+    }
+
     fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
         self.results.iter().filter_map(|one| one.partition.as_ref())
     }
@@ -277,9 +285,23 @@ impl Waiting {
     }
 
     fn read(&self, call: &mut Call<'_>, cold: Cold) -> Reading {
-        let mut reading =
-            Reading { results: Vec::new(), bytes: 0, urgent: false, pending: Vec::new() };
+        self.read_except(call, cold, std::iter::empty())
+    }
+
+    /// `empty` has an item for each entry of the plan: a result without records that still holds, or `None`.
+    fn read_except(
+        &self,
+        call: &mut Call<'_>,
+        cold: Cold,
+        mut empty: impl Iterator<Item = Option<PartitionResult>>,
+    ) -> Reading {
+        let results = Vec::with_capacity(self.wanted().len());
+        let mut reading = Reading { results, bytes: 0, urgent: false, pending: Vec::new() };
         for wanted in self.wanted() {
+            if let Some(known) = empty.next().flatten() {
+                reading.results.push(known);
+                continue;
+            }
             let found = find(call, &wanted.key);
             let bytes_max = usize::try_from(wanted.bytes_max)
                 .unwrap_or(0)
@@ -393,22 +415,24 @@ impl Parked for Waiting {
     type Response = FetchResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<FetchResponse> {
-        // Before the reading: a move that comes after it wakes this request again.
-        if let Some(ticket) = call.ticket() {
-            for partition in &self.registered {
-                partition.wait_for_move(ticket);
-            }
-        }
-        let reading = self.read(call, Cold::Read);
-        if matches!(wake, Wake::Deadline) || reading.answers_at_once(&self.limits) {
+        let (is_over, last) = (matches!(wake, Wake::Deadline), std::mem::take(&mut self.empty));
+        let ticket = call.ticket().filter(|_| !is_over);
+        // Each partition is registered before it is read, so a move after the read wakes this request again.
+        let empty = self.registered.iter().zip(last).map(|(partition, last)| {
+            let has_moved = partition.as_ref()?.wait_for_next_move(ticket?);
+            last.filter(|_| !has_moved)
+        });
+        let reading = self.read_except(call, Cold::Read, empty);
+        if is_over || reading.answers_at_once(&self.limits) {
             Progress::Done(self.answer(call, reading))
         } else {
+            self.empty = reading.into_empty();
             Progress::Waits
         }
     }
 
     fn retire(&mut self, _node: &Node, ticket: Ticket) {
-        for partition in self.registered.drain(..) {
+        for partition in self.registered.drain(..).flatten() {
             partition.stop_waiting(ticket);
         }
     }

@@ -559,7 +559,12 @@ impl Partition {
     /// Registers a reader that is woken by the next move of the high watermark. It stays registered
     /// until [`Partition::stop_waiting`], and registers again to be woken again.
     pub fn wait_for_move(&self, ticket: Ticket) {
-        self.state.lock().waiters.add_reader(ticket);
+        self.wait_for_next_move(ticket);
+    }
+
+    /// The same. Returns whether the partition may have changed since the reader last registered.
+    pub(crate) fn wait_for_next_move(&self, ticket: Ticket) -> bool {
+        self.state.lock().waiters.add_reader(ticket)
     }
 
     /// Takes a request off the lists.

@@ -72,10 +72,14 @@ impl Waiters {
 
     /// Wakes `ticket` at the next move of the high watermark, and again at the next move after it
     /// has said so again. A request that names the partition several times is listed once.
-    pub fn add_reader(&mut self, ticket: Ticket) {
+    /// Returns whether it was woken meanwhile, or was not listed.
+    pub fn add_reader(&mut self, ticket: Ticket) -> bool {
         match self.readers.iter_mut().rev().find(|reader| reader.ticket == ticket) {
-            Some(reader) => reader.woken = false,
-            None => self.readers.push(Reader { ticket, woken: false }),
+            Some(reader) => std::mem::take(&mut reader.woken),
+            None => {
+                self.readers.push(Reader { ticket, woken: false });
+                true
+            }
         }
     }
 

@@ -25,6 +25,28 @@ fn a_fetch_waits_for_records_and_is_woken_by_them() {
 }
 
 #[test]
+fn a_fetch_that_was_woken_several_times_gets_the_same_as_a_new_one() {
+    let mut broker = broker_with_topic(&[]);
+    let value = "a".repeat(1_000);
+    for order in [[0, 1, 0], [1, 1, 0], [1, 1, 1]] {
+        let ends =
+            broker.ask(V, &FetchRequest { max_wait_ms: 0, ..fetch_request(&[(0, 0), (1, 0)]) });
+        let ends =
+            partitions(&ends).into_iter().map(|one| (one.partition_index, one.high_watermark));
+        let request = FetchRequest { min_bytes: 3_000, ..fetch_request(&ends.collect::<Vec<_>>()) };
+        broker.send(V, &request);
+        let other = broker.connect();
+        for partition in order {
+            assert!(broker.answer::<FetchRequest>(V).is_none(), "it waits");
+            let records = batch(&broker, &[&value], None);
+            broker.ask_on(other, 9, &produce_request(-1, vec![(partition, records)]));
+        }
+        let woken = broker.answer::<FetchRequest>(V).expect("it has enough");
+        assert_eq!(woken, broker.ask(V, &request));
+    }
+}
+
+#[test]
 fn a_fetch_that_finds_nothing_ends_with_its_time() {
     let mut broker = broker_with_topic(&[]);
     broker.send(V, &fetch_request(&[(0, 0)]));
