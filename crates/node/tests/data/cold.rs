@@ -106,7 +106,9 @@ fn a_fetch_that_misses_the_page_cache_waits_for_one_task_and_gets_the_same_recor
             broker.do_one_task();
             broker.answer_on::<FetchRequest>(consumer, 12).expect("it was loaded")
         });
-        assert_eq!(values(partitions(&response)[0]), cached[which]);
+        // Another point of `buggify` may shorten the read.
+        let read = values(partitions(&response)[0]);
+        assert!(!read.is_empty() && cached[which].starts_with(&read), "seed {seed}");
     }
     assert!(misses > 1, "{misses} misses");
 }
