@@ -242,7 +242,7 @@ pub struct WorkerConfig {
     pub(crate) advertised: Advertised,
     pub(crate) tracks_topics: bool,
     pub(crate) resets_topics: bool,
-    /// It is `None` without an Iceberg catalogue.
+    /// It is `None` without an Iceberg catalog.
     pub(crate) tables: Option<TableRules>,
 }
 

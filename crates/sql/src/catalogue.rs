@@ -1,4 +1,4 @@
-//! The catalogue topic, which all servers of a service follow.
+//! The catalog topic, which all servers of a service follow.
 //!
 //! It has one record for each stream, table, type and query. The record `run/ID` says how a query runs, and becomes
 //! `ended/APPLICATION` until the query's topics are deleted. The record `progress/ID` comes when the query has committed.
@@ -145,7 +145,7 @@ fn put<T: DeserializeOwned>(
     match value.map(|value| serde_json::from_slice(value).ok().filter(is_known)) {
         Some(Some(read)) => drop(all.insert(name.to_owned(), read)),
         Some(None) => {
-            tracing::warn!(name, "a record of the catalogue is damaged, or of a later release");
+            tracing::warn!(name, "a record of the catalog is damaged, or of a later release");
         }
         None => {}
     }
@@ -251,7 +251,7 @@ impl Catalogue {
             .timeout(CHANGE_TIME_MAX);
         let topic = StateTopic::open(config.cluster.clone(), spec, Follower(sender)).await?;
         if topic.lost_records() > 0 {
-            tracing::warn!(topic = name, "the brokers have deleted records of the catalogue");
+            tracing::warn!(topic = name, "the brokers have deleted records of the catalog");
         }
         Ok(Self { topic, content, name, writer: Mutex::default() })
     }

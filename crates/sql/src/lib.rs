@@ -23,13 +23,13 @@
 //! ```
 //!
 //! A request enters in `api`, and `access` checks its caller. `statements` changes the `catalogue`, which all servers of
-//! a service follow. `persistent` runs the queries of the catalogue, and `transient` answers pull and push queries.
+//! a service follow. `persistent` runs the queries of the catalog, and `transient` answers pull and push queries.
 //!
 //! # Internals
 //!
 //! Start reading at `statements/change.rs`, then `persistent/keeper.rs`.
 //!
-//! - A server commits a change only if no other server has written to the catalogue since it decided.
+//! - A server commits a change only if no other server has written to the catalog since it decided.
 //! - A pull query fails if it cannot read a partition.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]

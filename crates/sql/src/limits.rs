@@ -60,13 +60,13 @@ pub const COMMANDS_MAX: usize = 1_000;
 /// Servers on one machine without a `state.dir`.
 pub const DEFAULT_FOLDERS_MAX: usize = 256;
 
-/// A statement competes with other servers for the catalogue for so long.
+/// A statement competes with other servers for the catalog for so long.
 pub const CHANGE_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// A statement gives up when the brokers have refused its change so often.
 pub const REFUSALS_MAX: u32 = 5;
 
-/// A request waits so long for the newest records of the catalogue. Then it uses the records that the server has.
+/// A request waits so long for the newest records of the catalog. Then it uses the records that the server has.
 pub const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// A statement waits so long until all servers have stopped a query. Later the cleanup goes on without it.

@@ -41,9 +41,9 @@ pub struct SqlServer {
 }
 
 impl SqlServer {
-    /// Loads the catalogue, starts its queries, and serves.
+    /// Loads the catalog, starts its queries, and serves.
     ///
-    /// While a mirror keeps the catalogue's topic read-only, it waits for the cut-over.
+    /// While a mirror keeps the catalog's topic read-only, it waits for the cut-over.
     ///
     /// # Errors
     /// The port or the state folder is in use, or the cluster does not answer or refuses the server.
@@ -111,12 +111,12 @@ impl SqlServer {
         http.spawn(server.serve(service, async move { watched.stopped().await }));
         let content = shared.catalogue.now();
         for (key, reason) in content.catalog.damaged() {
-            tracing::warn!(key, reason, "an object of the catalogue is damaged");
+            tracing::warn!(key, reason, "an object of the catalog is damaged");
         }
         tracing::info!(
             url,
             queries = content.runs.len(),
-            "the SQL server has loaded its catalogue"
+            "the SQL server has loaded its catalog"
         );
         Ok(own)
     }
@@ -126,7 +126,7 @@ impl SqlServer {
         self.url.clone()
     }
 
-    /// Waits until the server cannot follow its catalogue any more. A new server must then load it again.
+    /// Waits until the server cannot follow its catalog any more. A new server must then load it again.
     pub async fn failed(&self) -> StartError {
         StartError::new(self.shared.catalogue.failed().await, false)
     }
@@ -155,7 +155,7 @@ impl SqlServer {
     }
 }
 
-/// While a mirror keeps the catalogue's topic read-only, it waits for the cut-over.
+/// While a mirror keeps the catalog's topic read-only, it waits for the cut-over.
 async fn open_catalogue(config: &SqlConfig, admin: &AdminClient) -> Result<Catalogue, StartError> {
     loop {
         let catalogue = Catalogue::open(config).await;

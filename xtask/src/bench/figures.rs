@@ -110,7 +110,7 @@ pub fn cpu(nodes: u16, Figures(cells): &Figures) -> Section {
         let name = format!("{}: {}", cell.name, cell.what);
         [name, cell.unit.clone(), kafka, ours, ratio, replicated, replicated_ratio]
     });
-    let head = ["cell", "unit", "Kafka", "ours", "ratio", "`replicated`", "ratio"];
+    let head = ["workload", "unit", "Kafka", "Headwater", "ratio", "`replicated`", "ratio"];
     let bars = |cell: &Cell| [OURS, REPLICATED].map(|broker| median(&cell.ratios(broker)));
     let plot = Plot {
         title: format!("CPU time on {}, as a share of Apache Kafka's (less is better)", on(nodes)),
@@ -137,7 +137,7 @@ pub fn flight(nodes: u16, fast: (&Figures, f64), slow: (&Figures, f64)) -> Secti
             [name, rounded(kafka), rounded(ours), spread(&ratios), rounded(bare), of_bare]
         }));
     }
-    let head = [&on(nodes), "Kafka", "ours", "ratio", "bare loop", "ours / bare loop"];
+    let head = [&on(nodes), "Kafka", "Headwater", "ratio", "disk alone", "Headwater / disk alone"];
     let plot = Plot {
         title: format!("Records a second on {}, over Apache Kafka's (more is better)", on(nodes)),
         series: ["this disk", "syncs 2 ms longer"],
@@ -171,10 +171,10 @@ pub fn footprint(idle: [Option<u64>; 2], most: [Option<u64>; 2], start_ms: f64) 
     let start = "from the start in a new directory to the first acknowledged record";
     let rows = [
         row("resident when idle", idle),
-        row("resident at most, under all cells", most),
+        row("peak resident, over all workloads", most),
         [start.to_owned(), String::new(), format!("{} ms", rounded(start_ms))],
     ];
-    let table = table(["what", "Kafka", "ours"], rows);
+    let table = table(["measure", "Kafka", "Headwater"], rows);
     Section { name: "footprint".to_owned(), table, plot: None }
 }
 

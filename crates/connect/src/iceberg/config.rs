@@ -15,7 +15,7 @@ const BYTES: &str = "org.apache.kafka.connect.converters.ByteArrayConverter";
 const CATALOG: Setting = Setting::new(
     "iceberg.catalog.*",
     Kind::Password,
-    "A setting of the catalogue for the topics that have headwater.iceberg.mode, as in the Iceberg sink.",
+    "A setting of the catalog for the topics that have headwater.iceberg.mode, as in the Iceberg sink.",
 );
 const NAMESPACE: Setting =
     Setting::text("iceberg.namespace", "The namespace of these topics' tables.").or("headwater");
@@ -42,7 +42,7 @@ pub(crate) struct TableRules {
 }
 
 impl TableRules {
-    /// Gives `None` for a worker without a catalogue.
+    /// Gives `None` for a worker without a catalog.
     pub fn new(worker: &Settings) -> Result<Option<Self>, Finding> {
         if !has_catalog(worker.given()) {
             return match worker.given().keys().find(|it| it.starts_with(CATALOG_PREFIX)) {
@@ -63,7 +63,7 @@ impl TableRules {
         }))
     }
 
-    /// The config to store. It has nothing of the catalogue.
+    /// The config to store. It has nothing of the catalog.
     pub fn config(&self, topic: &TopicListing, settings: &TableSettings) -> Properties {
         let mut config = Properties::new();
         let mut set = |name: &str, value: &str| drop(config.insert(name.into(), value.into()));
@@ -121,7 +121,7 @@ pub(crate) fn is_managed(config: &Properties) -> bool {
     config.contains_key(MARKER)
 }
 
-/// Gives the worker's catalogue to the connector of a topic. Any other config stays as it is.
+/// Gives the worker's catalog to the connector of a topic. Any other config stays as it is.
 pub(crate) fn add_catalog(
     worker: &Properties,
     mut config: Properties,
@@ -130,7 +130,7 @@ pub(crate) fn add_catalog(
         return Ok(config);
     }
     if !has_catalog(worker) {
-        let fix = "this worker has no catalogue: give all workers the same iceberg.catalog.*";
+        let fix = "this worker has no catalog: give all workers the same iceberg.catalog.*";
         return Err(Finding::new(CATALOG_URI, fix));
     }
     config.retain(|name, _| !name.starts_with(CATALOG_PREFIX));
@@ -139,7 +139,7 @@ pub(crate) fn add_catalog(
     Ok(config)
 }
 
-/// A caller's config must not get the worker's catalogue, because it could write to any table.
+/// A caller's config must not get the worker's catalog, because it could write to any table.
 pub(crate) fn refuse_marker(config: &Properties) -> Option<Checked> {
     is_managed(config).then(|| {
         let mut checked = Checked::default();

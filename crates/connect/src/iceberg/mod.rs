@@ -1,7 +1,7 @@
 //! Keeps one Iceberg sink for each topic that has `headwater.iceberg.mode`.
 //!
 //! The leader compares the topics' settings with the stored connectors in each round, so it needs no memory. A marker in
-//! the config tells these connectors from those of users, and the REST API refuses a config with it. The catalogue's
+//! the config tells these connectors from those of users, and the REST API refuses a config with it. The catalog's
 //! settings are never stored: each worker adds its own when it reads such a config.
 
 mod config;
@@ -52,7 +52,7 @@ impl TableMetrics {
     }
 }
 
-/// The loop of a worker that has a catalogue.
+/// The loop of a worker that has a catalog.
 pub(crate) struct Tables {
     rules: TableRules,
     admin: AdminClient,

@@ -1,4 +1,4 @@
-//! Carries out a commit: it writes the manifests and their list, and asks the catalogue.
+//! Carries out a commit: it writes the manifests and their list, and asks the catalog.
 
 use crate::catalog::Answer;
 use crate::commit::{Added, Commit, Step, next_snapshot};

@@ -1,4 +1,4 @@
-//! The calls of Iceberg's REST catalogue, and the meaning of their answers.
+//! The calls of Iceberg's REST catalog, and the meaning of their answers.
 
 use crate::login::{Reply, Session, encode};
 use crate::metadata::Metadata;
@@ -12,11 +12,11 @@ const KEY_PARTS: [&str; 3] = ["s3.access-key-id", "s3.secret-access-key", "s3.se
 
 pub(crate) struct Catalog {
     session: Session,
-    /// The settings below `iceberg.catalog.`, between the catalogue's defaults and its overrides.
+    /// The settings below `iceberg.catalog.`, between the catalog's defaults and its overrides.
     properties: Properties,
 }
 
-/// The catalogue's answer to a change. After an error instead, the outcome is unknown.
+/// The catalog's answer to a change. After an error instead, the outcome is unknown.
 pub(crate) enum Answer {
     Applied(Box<Metadata>),
     /// The table has changed since it was loaded.
@@ -79,7 +79,7 @@ impl Catalog {
                 // A vended key is meant for the files, and not for assuming a role.
                 properties.remove("client.assume-role.arn");
             }
-            // The catalogue may reach the store under another address than the worker does.
+            // The catalog may reach the store under another address than the worker does.
             more.retain(|name, _| name != "s3.endpoint" || !self.properties.contains_key(name));
             overlay(&mut properties, more);
         }
@@ -156,7 +156,7 @@ fn parse<T: DeserializeOwned>(reply: &Reply, action: &str) -> Result<T, Error> {
     // The parser's own text may quote a key.
     serde_json::from_slice(&reply.body).map_err(|it| {
         Error::transient(format_args!(
-            "the catalogue does not {action}: its answer is invalid at column {}; check iceberg.catalog.uri",
+            "the catalog does not {action}: its answer is invalid at column {}; check iceberg.catalog.uri",
             it.column()
         ))
     })
@@ -167,7 +167,7 @@ fn failure(reply: &Reply, action: &str) -> Error {
     // Amazon's answer to a wrong signature repeats the request with its token, so only Iceberg's form is shown.
     let message = answer.pointer("/error/message").and_then(Json::as_str).unwrap_or_default();
     let reason = format!("{} {message:.500}", reply.status);
-    let text = format!("the catalogue does not {action} ({})", reason.trim_end());
+    let text = format!("the catalog does not {action} ({})", reason.trim_end());
     match reply.status {
         408 | 429 | 500.. => Error::transient(text),
         401 | 419 => Error::fatal(format_args!(

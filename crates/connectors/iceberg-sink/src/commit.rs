@@ -22,7 +22,7 @@ pub(crate) struct Commit {
     changes: Positions,
     /// A person resets all offsets.
     clears: bool,
-    /// The snapshots that were sent, and whether the catalogue has refused them.
+    /// The snapshots that were sent, and whether the catalog has refused them.
     attempts: BTreeMap<i64, bool>,
 }
 

@@ -277,7 +277,7 @@ fn add(fields: &mut Vec<Field>, new: Option<Field>) -> Result<(), FormatError> {
 }
 
 /// Iceberg names a nested field by its path, so a field `a.b` collides with the field `b` of a struct `a`.
-/// A catalogue may refuse such a schema with status 500, which the task would retry for ever.
+/// A catalog may refuse such a schema with status 500, which the task would retry for ever.
 fn check_paths(
     parent: &Field,
     prefix: &str,

@@ -56,7 +56,7 @@ impl Table {
                 Ok(Some(bytes)) => bytes,
                 Ok(None) => continue,
                 Err(error) if error.is_transient() => return Err(error),
-                // A catalogue that keeps one file to itself, or compresses it, does so with all.
+                // A catalog that keeps one file to itself, or compresses it, does so with all.
                 Err(_) => break,
             };
             let Ok(earlier) = serde_json::from_slice::<Metadata>(&bytes) else { break };

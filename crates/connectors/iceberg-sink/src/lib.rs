@@ -1,4 +1,4 @@
-//! A connector that appends records to Apache Iceberg tables, through a REST catalogue.
+//! A connector that appends records to Apache Iceberg tables, through a REST catalog.
 //!
 //! It takes the configs of Apache Iceberg's sink. Each commit stores the rows and their offsets together, so a crash
 //! neither repeats nor loses a record.
@@ -14,7 +14,7 @@
 //! # Internals
 //!
 //! Start reading at `task.rs`, then `table.rs` and `commit.rs`. Each task commits for itself. Every change of the
-//! offsets adds a snapshot, so the catalogue's check of the branch also guards the offsets.
+//! offsets adds a snapshot, so the catalog's check of the branch also guards the offsets.
 
 #![deny(clippy::exhaustive_enums, clippy::exhaustive_structs)]
 

@@ -1,4 +1,4 @@
-//! Sends requests to the catalogue with a token, with OAuth or with an AWS signature.
+//! Sends requests to the catalog with a token, with OAuth or with an AWS signature.
 
 use crate::settings::{
     AUDIENCE, AUTH_TYPE, AUTHORITY, CREDENTIAL, HEADERS, KEY_ID, OAUTH_URI, RESOURCE, SCOPE,
@@ -28,7 +28,7 @@ pub(crate) struct Reply {
 }
 
 pub(crate) struct Session {
-    /// The catalogue's URL, without a final slash.
+    /// The catalog's URL, without a final slash.
     pub url: String,
     http: HttpClient,
     headers: HeaderMap,
@@ -158,7 +158,7 @@ impl Session {
     async fn fetch_token(&self, url: &str, form: &str) -> Result<Token, Error> {
         let mut request = request(url, Some(form.to_owned()))?;
         if url.starts_with(&format!("{}/", self.url)) {
-            // A header may choose the catalogue's realm.
+            // A header may choose the catalog's realm.
             *request.headers_mut() = self.headers.clone();
             request.headers_mut().remove("authorization");
         }

@@ -70,7 +70,7 @@ pub(crate) const INTERVAL: Setting =
 pub(crate) const TIMEOUT: Setting = Setting::new(
     "iceberg.control.commit.timeout-ms",
     Kind::Int,
-    "The longest wait for an answer of the catalogue.",
+    "The longest wait for an answer of the catalog.",
 )
 .or("30000")
 .between(1, i32::MAX as i64);
@@ -83,11 +83,11 @@ pub(crate) const MEMORY: Setting = Setting::new(
 .between(1 << 20, 1 << 40);
 
 pub(crate) const URI: Setting =
-    Setting::text("iceberg.catalog.uri", "The URL of the REST catalogue.").required();
+    Setting::text("iceberg.catalog.uri", "The URL of the REST catalog.").required();
 pub(crate) const WAREHOUSE: Setting =
-    Setting::text("iceberg.catalog.warehouse", "The warehouse to ask the catalogue for.");
+    Setting::text("iceberg.catalog.warehouse", "The warehouse to ask the catalog for.");
 pub(crate) const HEADERS: Setting =
-    secret("iceberg.catalog.header.*", "A header of each request to the catalogue.");
+    secret("iceberg.catalog.header.*", "A header of each request to the catalog.");
 pub(crate) const AUTH_TYPE: Setting = Setting::text(
     "iceberg.catalog.rest.auth.type",
     "The kind of login. By default the other settings decide.",
@@ -98,7 +98,7 @@ pub(crate) const CREDENTIAL: Setting =
     secret("iceberg.catalog.credential", "`CLIENT_ID:SECRET` for OAuth.");
 pub(crate) const OAUTH_URI: Setting = Setting::text(
     "iceberg.catalog.oauth2-server-uri",
-    "The URL that gives tokens. The default is the catalogue's `v1/oauth/tokens`.",
+    "The URL that gives tokens. The default is the catalog's `v1/oauth/tokens`.",
 );
 pub(crate) const SCOPE: Setting =
     Setting::text("iceberg.catalog.scope", "The scope of the token.").or("catalog");
@@ -125,11 +125,11 @@ pub(crate) const SIGNING_TOKEN: Setting =
     secret("iceberg.catalog.rest.session-token", "The token of a temporary key.");
 pub(crate) const AUTHORITY: Setting = Setting::text(
     "iceberg.catalog.ssl.truststore.certificates",
-    "The only authorities to trust for the catalogue, in PEM. By default the system's are trusted.",
+    "The only authorities to trust for the catalog, in PEM. By default the system's are trusted.",
 );
 pub(crate) const KEY_ID: Setting = secret(
     "iceberg.catalog.s3.access-key-id",
-    "The key for the files. Without it the catalogue's keys count, and then the worker's environment.",
+    "The key for the files. Without it the catalog's keys count, and then the worker's environment.",
 );
 
 pub(crate) const SETTINGS: &[Setting] = &[
@@ -153,12 +153,12 @@ pub(crate) const SETTINGS: &[Setting] = &[
     INTERVAL,
     TIMEOUT,
     MEMORY,
-    Setting::text("iceberg.catalog.type", "The kind of catalogue.").one_of(&["rest"]),
+    Setting::text("iceberg.catalog.type", "The kind of catalog.").one_of(&["rest"]),
     Setting::text("iceberg.catalog.catalog-impl", "The same as a class.")
         .one_of(&["org.apache.iceberg.rest.RESTCatalog"]),
     URI,
     WAREHOUSE,
-    Setting::text("iceberg.catalog.prefix", "The prefix of paths, if the catalogue names none."),
+    Setting::text("iceberg.catalog.prefix", "The prefix of paths, if the catalog names none."),
     HEADERS,
     AUTH_TYPE,
     TOKEN,

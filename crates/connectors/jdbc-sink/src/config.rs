@@ -271,7 +271,7 @@ impl Config {
         !self.include.is_empty() || !self.exclude.is_empty()
     }
 
-    /// The name as the catalogue has it. Statements always quote it.
+    /// The name as the catalog has it. Statements always quote it.
     pub fn stored_name(&self, name: &str) -> Result<String, String> {
         let is_mysql = self.dialect == Dialect::Mysql;
         let is_too_long = is_mysql && name.chars().count() > MYSQL_NAME_CHARS_MAX;

@@ -1,4 +1,4 @@
-//! A table's columns and key, whether the catalogue or the log has described them.
+//! A table's columns and key, whether the catalog or the log has described them.
 
 use crate::cell::Cell;
 use crate::charset::Charset;

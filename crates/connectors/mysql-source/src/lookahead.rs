@@ -1,6 +1,6 @@
 //! Finds the definitions of tables at a position for which none are stored.
 //!
-//! The catalogue may be newer than that position. So this reads the log up to the time of the catalogue's answer, and
+//! The catalog may be newer than that position. So this reads the log up to the time of the catalog's answer, and
 //! undoes the DDL between the two. A table stays unknown if that is not possible.
 
 use crate::catalog;
@@ -60,13 +60,13 @@ impl Lookahead {
         };
         self.scan(task, wanted, &server::log_end(session).await?).await?;
         for (rank, ddl) in self.ddl.iter().rev() {
-            // The catalogue may have answered before or after DDL that ran meanwhile.
+            // The catalog may have answered before or after DDL that ran meanwhile.
             if *rank > before.rank() { schema.distrust(ddl) } else { schema.undo(ddl) }
         }
         Ok(schema)
     }
 
-    /// The names that a table may have in the catalogue, after the DDL ahead.
+    /// The names that a table may have in the catalog, after the DDL ahead.
     fn later_names(&self, name: &Name) -> BTreeSet<Name> {
         let mut all = BTreeSet::from([name.clone()]);
         for (_, ddl) in self.ddl.iter().filter(|it| matches!(it.1, Ddl::Alter(..) | Ddl::Rename(_)))

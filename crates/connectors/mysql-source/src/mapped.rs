@@ -28,7 +28,7 @@ pub(crate) struct Mapped {
     /// A table that only brings signals has none.
     pub layout: Option<Layout>,
     pub is_channel: bool,
-    /// The labels with a `?`, which the catalogue shows in place of an emoji.
+    /// The labels with a `?`, which the catalog shows in place of an emoji.
     pub doubts: Vec<Label>,
 }
 

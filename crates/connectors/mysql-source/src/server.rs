@@ -124,7 +124,7 @@ impl Server {
         self.variables.get(name).map_or("", String::as_str)
     }
 
-    /// Since MySQL 8, the catalogue omits the `(1)` of an unsigned `TINYINT`. A type from DDL must not differ by it.
+    /// Since MySQL 8, the catalog omits the `(1)` of an unsigned `TINYINT`. A type from DDL must not differ by it.
     pub(crate) fn shows_width(&self, kind: &Kind) -> bool {
         self.is_mariadb
             || self.variable("version").starts_with("5.")

@@ -56,7 +56,7 @@ struct Output<'a> {
 }
 
 impl View {
-    /// `other` reads the catalogue, because within a transaction MariaDB omits a table that DDL is waiting for.
+    /// `other` reads the catalog, because within a transaction MariaDB omits a table that DDL is waiting for.
     pub(crate) async fn open(task: &Task<'_>, other: &mut Session) -> Result<Self, Error> {
         let (config, server) = (task.config, &task.server);
         let mut session = task.connect().await?;

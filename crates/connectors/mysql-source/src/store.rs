@@ -76,7 +76,7 @@ impl Store {
         if !is_whole || offset.get(POSITION_MEMBER) != Some(&position_checksum(offset)) {
             tracing::warn!(
                 connector = task.context.name(),
-                "the stored table definitions do not belong to the offset; reading the catalogue"
+                "the stored table definitions do not belong to the offset; reading the catalog"
             );
             return Ok(Default::default());
         }

@@ -50,7 +50,7 @@ impl Tables {
         Ok(Self { schema, store, lookahead, mapped, numbers })
     }
 
-    /// Takes all definitions from the catalogue, for a new position. Returns false if DDL has changed a table meanwhile.
+    /// Takes all definitions from the catalog, for a new position. Returns false if DDL has changed a table meanwhile.
     pub(crate) async fn start(
         &mut self,
         task: &Task<'_>,
@@ -102,7 +102,7 @@ impl Tables {
         ddl: &Ddl,
         place: &Place,
     ) -> Result<(), Error> {
-        // The catalogue hides a table that the user may not read, so it may exist although the schema lacks it.
+        // The catalog hides a table that the user may not read, so it may exist although the schema lacks it.
         if let Ddl::Create { name, is_conditional: true, .. } = ddl
             && self.schema.is_absent(name)
             && !permissions::unreadable(spare.get(task).await?, &[name]).await?.is_empty()
@@ -208,7 +208,7 @@ impl Tables {
                 false => "it is older than the stored definitions, or its DDL could not be parsed",
             };
             let fact = format!(
-                "the columns of {name} are unknown: {cause}, and the catalogue has changed since or hides them from the user"
+                "the columns of {name} are unknown: {cause}, and the catalog has changed since or hides them from the user"
             );
             task.unreadable(place, &fact, "set binlog_row_metadata=FULL")?;
         }

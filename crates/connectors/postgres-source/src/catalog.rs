@@ -1,4 +1,4 @@
-//! Reads tables, columns and types from the catalogue.
+//! Reads tables, columns and types from the catalog.
 
 use crate::pgoutput::Attribute;
 use crate::settings::{Config, SnapshotMode};
@@ -240,7 +240,7 @@ fn oid_array<'a>(oids: impl IntoIterator<Item = &'a u32>) -> String {
     format!("'{{{}}}'::oid[]", oids.into_iter().map(u32::to_string).collect::<Vec<_>>().join(","))
 }
 
-/// Waits until the catalogue shows the DDL of the committed transaction `xid`. Returns false if the wait times out.
+/// Waits until the catalog shows the DDL of the committed transaction `xid`. Returns false if the wait times out.
 ///
 /// The log has a commit before other sessions see it, and the transaction keeps its locks until then. A transaction
 /// that only changed rows has only weak locks, and causes no wait.

@@ -1,7 +1,7 @@
 //! Remembers for each captured table whether its topic has a gap. It does no I/O.
 //!
 //! The log does not say that a table was replaced, renamed or left out of the publication for a while. So the task
-//! compares the catalogue with its last audit, and each offset has the result. A restart therefore hides no gap.
+//! compares the catalog with its last audit, and each offset has the result. A restart therefore hides no gap.
 //!
 //! OIDs rise over time. They show whether a table or its entry in the publication is newer than the last audit.
 
@@ -44,7 +44,7 @@ struct Entry {
 pub(crate) struct Observed {
     pub name: String,
     pub oid: u32,
-    /// The OID of the oldest entry in the catalogue that publishes the table.
+    /// The OID of the oldest entry in the catalog that publishes the table.
     pub since: Option<u32>,
     /// The config asks for the rows that are older than the capture.
     pub wants_rows: bool,

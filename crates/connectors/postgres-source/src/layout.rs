@@ -1,6 +1,6 @@
 //! A table at one time: turns the cells of its rows into keys and values.
 //!
-//! The log gives the columns and their types at the time of a change. The catalogue adds `NOT NULL` and defaults as
+//! The log gives the columns and their types at the time of a change. The catalog adds `NOT NULL` and defaults as
 //! they are now, but only to a column that still has its type.
 
 use crate::catalog::{Definition, Known, Streamed};
@@ -76,7 +76,7 @@ impl Layout {
 "the key has {full_name} without its mask, as Debezium's does: set message.key.columns to hide it"
 ));
             }
-            // If another column has the name now, the catalogue is in doubt.
+            // If another column has the name now, the catalog is in doubt.
             let namesake = known.iter().find(|it| it.attribute.name == attribute.name);
             let now = now.filter(|now| {
                 now.attribute.type_oid == attribute.type_oid && namesake.is_none_or(|it| it == *now)

@@ -79,7 +79,7 @@ pub(crate) fn difference<'a>(
 /// A table under whose name the publication sends changes.
 pub(crate) struct Published {
     pub name: Name,
-    /// The OID of the oldest entry in the catalogue that publishes it.
+    /// The OID of the oldest entry in the catalog that publishes it.
     pub since: u32,
     pub has_identity: bool,
 }

@@ -8,7 +8,7 @@ use crate::{partitions, publication, slot};
 use headwater_connector::{Error, Finding};
 use headwater_postgres::quote_name;
 
-/// The oldest server whose catalogue has all that the queries read.
+/// The oldest server whose catalog has all that the queries read.
 const VERSION_MIN: u32 = 120_000;
 
 /// Logs in, and checks all that a first start needs. It changes nothing on the server.

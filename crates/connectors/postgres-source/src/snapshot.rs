@@ -20,7 +20,7 @@ use std::time::Duration;
 
 /// Opens the transaction in which [`run`] reads.
 pub(crate) const BEGIN: &str = "begin read only isolation level repeatable read";
-/// One query of the catalogue describes so many tables.
+/// One query of the catalog describes so many tables.
 pub(crate) const GROUP_TABLES_MAX: usize = 200;
 /// The attempts to read a table that DDL keeps changing.
 const ATTEMPTS_MAX: usize = 5;
@@ -220,7 +220,7 @@ impl Snapshot<'_> {
 /// Releases the last table and locks this one. Returns false, without a lock, if DDL has changed the table since the
 /// transaction began: a rewritten table looks empty to the transaction, and a name may now mean another column.
 ///
-/// The catalogue's tables show the transaction's view, and its functions show the present.
+/// The catalog's tables show the transaction's view, and its functions show the present.
 async fn lock(wire: &mut Wire, table: &Listed) -> Result<bool, Error> {
     let Listed { oid, hides_rows, .. } = table;
     let files = match table.is_partitioned {

@@ -25,7 +25,7 @@ const QUIET_INTERVAL: Duration = Duration::from_secs(1);
 const SILENCE_MAX: Duration = Duration::from_secs(600);
 /// The least time between two audits of the publication.
 const AUDIT_INTERVAL: Duration = Duration::from_secs(10);
-/// With a large catalogue, the stream runs so many times longer than the audit before it.
+/// With a large catalog, the stream runs so many times longer than the audit before it.
 const AUDIT_RATIO: u32 = 20;
 /// The first server that sends the messages of `pg_logical_emit_message`.
 const NOTES_VERSION_MIN: u32 = 140_000;
@@ -246,7 +246,7 @@ impl Stream<'_> {
         }
         if is_captured {
             let mut definition = catalog::definition(&mut wire, task.config, oid).await?;
-            // The catalogue has nothing about a dropped table.
+            // The catalog has nothing about a dropped table.
             if let Some(Some(last)) = self.changes.layouts.get(&oid)
                 && definition.columns.is_empty()
             {
@@ -263,7 +263,7 @@ impl Stream<'_> {
         Ok(())
     }
 
-    /// A connection whose catalogue shows the DDL of the current transaction. `is_read` says whether the task
+    /// A connection whose catalog shows the DDL of the current transaction. `is_read` says whether the task
     /// reads the changed table.
     async fn borrow_after_ddl(&mut self, is_read: bool) -> Result<Wire, Error> {
         let mut wire = self.task.borrow().await?;
@@ -289,7 +289,7 @@ impl Stream<'_> {
         }
         if !has_waited {
             self.invisible_xid = Some(xid);
-            self.task.warn(format!("{fact}; the task continues with the earlier catalogue"));
+            self.task.warn(format!("{fact}; the task continues with the earlier catalog"));
         }
         Ok(wire)
     }

@@ -44,7 +44,7 @@ pub(crate) struct Task<'a> {
     warnings: Warnings<'a>,
     /// The warnings of the last audit.
     of_audit: Mutex<Vec<String>>,
-    /// A connection for the catalogue, between its uses.
+    /// A connection for the catalog, between its uses.
     spare: Mutex<Option<Wire>>,
 }
 

@@ -1,4 +1,4 @@
-//! The formats and their options. The catalogue stores a [`FormatSpec`], so its serde names stay.
+//! The formats and their options. The catalog stores a [`FormatSpec`], so its serde names stay.
 
 use crate::Error;
 use headwater_formats::{ProtobufNulls, Value};

@@ -1,4 +1,4 @@
-//! All streams, tables, types and persistent queries. The catalogue changes only through records.
+//! All streams, tables, types and persistent queries. The catalog changes only through records.
 //!
 //! Each object is one record, and no record refers to another. So the records may come in any order,
 //! and a damaged one breaks only its own object.
@@ -24,7 +24,7 @@ pub struct Catalog {
     damaged: BTreeMap<String, String>,
 }
 
-/// A record of the catalogue's topic.
+/// A record of the catalog's topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// `source/NAME`, `type/NAME` or `query/ID`.
@@ -61,10 +61,10 @@ impl Object {
         Change { key: self.key(name), value: None }
     }
 
-    /// Refuses an object that the catalogue could not read back.
+    /// Refuses an object that the catalog could not read back.
     fn change(self, name: &str, object: impl Serialize) -> Result<Change, SqlError> {
         let refuse = |reason: &dyn std::fmt::Display| {
-            SqlError::new(format!("the catalogue cannot keep {}: {reason}", Identifier(name)))
+            SqlError::new(format!("the catalog cannot keep {}: {reason}", Identifier(name)))
         };
         let value = serde_json::to_vec(&Record { version: VERSION, object });
         let (key, value) = (self.key(name), value.map_err(|error| refuse(&error))?);
@@ -199,7 +199,7 @@ impl Catalog {
     fn check(&self, object: Object, name: &Name) -> Result<(), SqlError> {
         self.damaged.get(&object.key(&name.text)).map_or(Ok(()), |reason| {
             Err(name.error(format!(
-                "the catalogue's record of {name} cannot be read ({reason}): \
+                "the catalog's record of {name} cannot be read ({reason}): \
                  remove the object with DROP or TERMINATE, and create it again"
             )))
         })

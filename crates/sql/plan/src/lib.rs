@@ -1,4 +1,4 @@
-//! The catalogue of streaming SQL, and the planner that makes topologies of statements.
+//! The catalog of streaming SQL, and the planner that makes topologies of statements.
 //!
 //! This crate is a part of `headwater-sql`. Its items are hidden, because any release may change them.
 //!
@@ -35,7 +35,7 @@
 //! - A stored query holds its text, its settings and its sources. It gives the same stores and topics in every
 //!   release.
 //! - A `shortcut` only saves work. The operators of its query define the results.
-//! - Each record of the catalogue and each stored row has a version. Tests pin their bytes.
+//! - Each record of the catalog and each stored row has a version. Tests pin their bytes.
 
 mod binder;
 mod catalog;

@@ -1,4 +1,4 @@
-//! A persistent query as the catalogue stores it, and the topology that it stands for.
+//! A persistent query as the catalog stores it, and the topology that it stands for.
 //!
 //! The record holds all that the topology depends on. Its serde names stay.
 

@@ -87,7 +87,7 @@ impl Settings {
         name.map(str::parse).transpose().map_err(refusal)
     }
 
-    /// The settings that go into the catalogue. The others may hold secrets.
+    /// The settings that go into the catalog. The others may hold secrets.
     pub(crate) fn kept(&self) -> Self {
         let is_kept = |name: &str| {
             KEPT.contains(&name.strip_prefix("ksql.streams.").unwrap_or(name))

@@ -1,4 +1,4 @@
-//! The definition of a stream or a table. The catalogue stores it, so its serde names stay.
+//! The definition of a stream or a table. The catalog stores it, so its serde names stay.
 
 use crate::runtime::refusal;
 use headwater_formats::Value;
@@ -204,7 +204,7 @@ enum Kind {
     Table,
 }
 
-/// The catalogue holds columns as SQL.
+/// The catalog holds columns as SQL.
 mod columns {
     use headwater_sql_syntax::{Column, Types, parse_columns};
     use serde::{Deserialize, Deserializer, Serializer, de::Error};

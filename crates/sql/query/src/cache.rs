@@ -1,6 +1,6 @@
 //! Keeps the plans of pull queries. Queries that differ only in their `WHERE` share an entry.
 //!
-//! The key of an entry has the rest of the query and all its settings. An entry counts only while the catalogue has the
+//! The key of an entry has the rest of the query and all its settings. An entry counts only while the catalog has the
 //! same definition of its source. The cache knows no callers, so the server checks permissions before it asks.
 
 use crate::PullQuery;

@@ -1,4 +1,4 @@
-//! The answers of `/ksql` that come from the catalogue, in the shapes that ksqlDB's clients read.
+//! The answers of `/ksql` that come from the catalog, in the shapes that ksqlDB's clients read.
 
 use crate::{Access, PullQuery};
 use headwater_sql_expr::{Function, Functions};
@@ -147,7 +147,7 @@ pub fn explain(
     Ok(entity("queryDescription", text, json!({"queryDescription": description})))
 }
 
-/// The answer to a statement that changed the catalogue.
+/// The answer to a statement that changed the catalog.
 pub fn current_status(
     text: &str,
     statement: &Statement,

@@ -5,7 +5,7 @@
 //! The crate has no I/O and no clock, so the server and the test runner share it. A [`PullQuery`]
 //! has two halves. A [`Scan`] filters rows where their partitions are, and one [`Merge`] groups,
 //! sorts and limits what the scans give. A [`PlanCache`] saves most of the planning. An [`Answer`]
-//! prints the rows, and [`entity`] describes the catalogue.
+//! prints the rows, and [`entity`] describes the catalog.
 //!
 //! ```
 //! use headwater_sql_query::{Answer, Form};

@@ -107,7 +107,7 @@ impl Plan {
         })
     }
 
-    /// Whether the catalogue still has the definitions from which the plan was made.
+    /// Whether the catalog still has the definitions from which the plan was made.
     pub fn is_current(&self, name: &Name, catalog: &Catalog) -> bool {
         catalog.source(name).is_ok_and(|source| {
             *source == self.source

@@ -1,6 +1,6 @@
 //! Checks a caller against the cluster's ACLs, because the server uses the brokers and the registry as itself.
 //!
-//! `rules` lists the statements, `objects` decides on the objects of the catalogue, and `statement` checks a statement.
+//! `rules` lists the statements, `objects` decides on the objects of the catalog, and `statement` checks a statement.
 
 mod objects;
 mod rules;

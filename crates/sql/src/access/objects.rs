@@ -38,7 +38,7 @@ impl Caller {
         }
     }
 
-    /// The catalogue without the streams, tables and queries that the caller may not see.
+    /// The catalog without the streams, tables and queries that the caller may not see.
     pub fn visible(&self, content: &Content) -> Catalog {
         let (all, mut visible) = (&content.catalog, content.catalog.clone());
         let sources = all.sources().map(|it| (format!("{SOURCE}{}", it.name), &it.topic));

@@ -73,7 +73,7 @@ struct Keeper<'a> {
 }
 
 impl Keeper<'_> {
-    /// Waits until the catalogue wants something else.
+    /// Waits until the catalog wants something else.
     async fn outdated(&self) {
         let is_other =
             |now: &Option<_>| !now.as_ref().is_some_and(|it| Arc::ptr_eq(it, self.wanted));
@@ -193,7 +193,7 @@ impl Keeper<'_> {
 
     async fn prepare(&self, known: &mut Topics) -> Outcome<Streams> {
         let Wanted { query, run: Some(run), .. } = &**self.wanted else {
-            let reason = "the catalogue's record of its run is damaged; terminate the query";
+            let reason = "the catalog's record of its run is damaged; terminate the query";
             return Err(Refusal::failed(reason));
         };
         if !run.replaces.is_empty() {

@@ -1,6 +1,6 @@
 //! The persistent queries on this server. Each server runs all of them, and their groups share the partitions.
 //!
-//! [`Queries::reconcile`] tells each query's task what the catalogue wants, and `keeper` is that task.
+//! [`Queries::reconcile`] tells each query's task what the catalog wants, and `keeper` is that task.
 
 mod cleanup;
 mod creator;
@@ -52,7 +52,7 @@ struct Tasks {
     is_closed: bool,
 }
 
-/// A query as the catalogue has it.
+/// A query as the catalog has it.
 pub(crate) struct Wanted {
     pub query: Query,
     /// `None` if its record is damaged.
@@ -108,7 +108,7 @@ impl Queries {
         self.folder.keep_only(content.runs.values().map(|run| run.application.as_str()));
     }
 
-    /// Starts, replaces and stops queries, so that they are those of the catalogue. It does not wait for them.
+    /// Starts, replaces and stops queries, so that they are those of the catalog. It does not wait for them.
     pub fn reconcile(shared: &Arc<Shared>) {
         let Tasks { slots, keepers, is_closed } = &mut *shared.queries.tasks.lock();
         if *is_closed {
@@ -232,7 +232,7 @@ impl Slot {
         status.failures.iter().chain(&status.denial).cloned().collect()
     }
 
-    /// Waits until no application runs that the catalogue no longer wants.
+    /// Waits until no application runs that the catalog no longer wants.
     pub async fn stopped(&self) {
         let is_wanted = |ran: &Arc<Wanted>| self.wanted().is_some_and(|it| Arc::ptr_eq(&it, ran));
         let is_so = |status: &Status| status.running.as_ref().is_none_or(|it| is_wanted(&it.1));
@@ -240,7 +240,7 @@ impl Slot {
     }
 }
 
-/// Keeps the queries in step with the catalogue and with the other servers.
+/// Keeps the queries in step with the catalog and with the other servers.
 pub(crate) async fn follow(shared: Arc<Shared>) {
     tokio::join!(
         follow_catalogue(&shared),

@@ -1,7 +1,7 @@
 //! Keeps a query from going on without its offsets or its state, which would give wrong results.
 //!
 //! The application notices most losses itself. But a stateless task without its offset looks like a new one, and a recreated
-//! source looks like lost offsets. So the catalogue notes the topics and offsets that a query has had. The note also
+//! source looks like lost offsets. So the catalog notes the topics and offsets that a query has had. The note also
 //! lets RESUME refuse a query before it starts.
 
 use crate::catalogue::{PROGRESS_VERSION, Progress, Run, Used};

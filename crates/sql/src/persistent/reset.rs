@@ -29,7 +29,7 @@ const WAIT_TIME_MAX: Duration = Duration::from_secs(60);
 const WAIT_PAUSE: Duration = Duration::from_millis(250);
 const BACKOFF_MIN: Duration = Duration::from_secs(5);
 
-/// Returns only an error. Success changes the run in the catalogue, and the caller then drops the future.
+/// Returns only an error. Success changes the run in the catalog, and the caller then drops the future.
 pub(super) async fn finish(shared: &Shared, query: &Query, run: &Run) -> Outcome<Infallible> {
     let content = shared.catalogue.turn().await.begin().await?;
     for application in &run.replaces {
@@ -45,7 +45,7 @@ pub(super) async fn finish(shared: &Shared, query: &Query, run: &Run) -> Outcome
         sleep(BACKOFF_MIN + began.elapsed() * 2).await;
         return Err(Refusal::failed(format_args!("the reset cannot delete the old rows: {error}")));
     }
-    wait_for("the catalogue", || mark_done(shared, query, run)).await?;
+    wait_for("the catalog", || mark_done(shared, query, run)).await?;
     std::future::pending().await
 }
 

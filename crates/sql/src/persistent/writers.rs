@@ -8,7 +8,7 @@ use headwater_streams::core::WriterInput;
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 
-/// Keeps the application's writers equal to the catalogue's.
+/// Keeps the application's writers equal to the catalog's.
 pub(super) async fn follow(shared: &Shared, query: &Query, handle: &StreamsHandle) -> Infallible {
     let mut changes = shared.catalogue.content.clone();
     // By application. A run keeps its topics.

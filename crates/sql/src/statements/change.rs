@@ -41,7 +41,7 @@ pub(super) async fn apply(
             break (before, decision);
         }
         if began.elapsed() > CHANGE_TIME_MAX {
-            return Err(Refusal::unavailable("other servers keep writing to the catalogue"));
+            return Err(Refusal::unavailable("other servers keep writing to the catalog"));
         }
         sleep(RETRY_PAUSE * (environment::seed() % 8) as u32).await;
     };
@@ -137,7 +137,7 @@ async fn prepare(
             (Ok(query), old) if matches!(statement, Statement::ResetQuery(_)) => {
                 let damaged = || {
                     Refusal::bad_statement(
-                        "the catalogue's record of the query's run is damaged; terminate the query",
+                        "the catalog's record of the query's run is damaged; terminate the query",
                     )
                 };
                 let old = old.ok_or_else(damaged)?;
@@ -187,7 +187,7 @@ fn changed_queries(decision: &Decision) -> impl Iterator<Item = &str> {
     decision.changes.iter().filter_map(|change| change.key.strip_prefix(QUERY))
 }
 
-/// The name is random, because a catalogue that was deleted or restored gives out the same ids again.
+/// The name is random, because a catalog that was deleted or restored gives out the same ids again.
 fn new_run(shared: &Shared, id: &str) -> Run {
     Run::new(shared.config.own_name(&format!("query_{id}_{:08x}", environment::seed() >> 32)))
 }

@@ -78,7 +78,7 @@ impl Cluster {
         })
     }
 
-    /// Starts, replaces and stops queries, as the catalogue says.
+    /// Starts, replaces and stops queries, as the catalog says.
     pub fn follow(&mut self, catalog: &Catalog) -> Result<(), Stop> {
         for source in catalog.sources() {
             let has_other = self.formats.get(&source.topic).is_some_and(|old| {

@@ -195,7 +195,7 @@ impl<'a> Session<'a> {
             self.catalog.apply(&change.key, change.value.as_deref());
         }
         if let Some((key, why)) = self.catalog.damaged().next() {
-            return Err(format!("the catalogue cannot read its record {key}: {why}").into());
+            return Err(format!("the catalog cannot read its record {key}: {why}").into());
         }
         cluster.follow(&self.catalog)?;
         for row in &decision.records {

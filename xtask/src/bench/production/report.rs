@@ -36,6 +36,15 @@ impl Row {
         self.outcome.reached >= CARRIED_MIN
     }
 
+    /// The broker's name in the manual.
+    fn label(&self) -> &'static str {
+        match self.broker {
+            OURS => "Headwater",
+            KAFKA => "Kafka",
+            other => other,
+        }
+    }
+
     fn verdict(&self) -> &'static str {
         if self.is_carried() { "" } else { " (overloaded)" }
     }
@@ -66,7 +75,7 @@ pub fn section(rows: &[Row]) -> Section {
         let curves = [ours, kafka].into_iter().enumerate().flat_map(|(colour, row)| {
             row.latencies().into_iter().zip([false, true]).map(move |((name, ms), is_dashed)| {
                 Curve {
-                    name: format!("{}: {name}", row.broker),
+                    name: format!("{}: {name}", row.label()),
                     colour,
                     is_dashed,
                     values: ms.to_vec(),
@@ -93,7 +102,7 @@ fn summary(rows: &[Row]) -> String {
     let lines = rows.iter().filter(|row| [OURS, KAFKA].contains(&row.broker)).map(|row| {
         let [_, (_, ms)] = row.latencies();
         let [p50, p90, p99, _, _, max] = ms.map(rounded);
-        let name = format!("{} MB/s, {}{}", row.rate, row.broker, row.verdict());
+        let name = format!("{} MB/s, {}{}", row.rate, row.label(), row.verdict());
         [name, p50, p90, p99, max, format!("{:.2}", row.broker_cores)]
     });
     table(["end to end, in ms", "p50", "p90", "p99", "max", "brokers' cores"], lines)
@@ -169,7 +178,7 @@ mod tests {
             kafka.map(|(rate, reached)| [row(OURS, rate, 1.0, 1), row(KAFKA, rate, reached, 4)]);
         let Section { table, plot, .. } = section(rows.as_flattened());
         assert!(plot.unwrap().title.contains("at 25 MB/s"));
-        assert!(table.contains("| 50 MB/s, kafka (overloaded) | 2,000 | 3,600 |"), "{table}");
+        assert!(table.contains("| 50 MB/s, Kafka (overloaded) | 2,000 | 3,600 |"), "{table}");
         let table = details(rows.as_flattened());
         assert!(table.contains("| 50 MB/s, kafka | 30.0 (overloaded) |"), "{table}");
         assert!(table.lines().nth(2).unwrap().ends_with("| 0.25 |"), "{table}");

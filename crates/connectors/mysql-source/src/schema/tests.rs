@@ -1,4 +1,4 @@
-//! The tests on real servers compare many more statements with the server's own catalogue.
+//! The tests on real servers compare many more statements with the server's own catalog.
 
 use super::*;
 use crate::sql::{Environment, Statement};

@@ -7,7 +7,7 @@ use headwater_debezium::modes::hex;
 use headwater_mysql::quote_name;
 use std::fmt::{self, Display};
 
-/// The name that the catalogue has for each type, and its other spellings.
+/// The name that the catalog has for each type, and its other spellings.
 const TYPES: &[(&str, &[&str])] = &[
     ("tinyint", &["int1"]),
     ("smallint", &["int2"]),
@@ -55,7 +55,7 @@ const TYPES: &[(&str, &[&str])] = &[
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Type {
-    /// The catalogue's name, such as `varchar`.
+    /// The catalog's name, such as `varchar`.
     pub name: &'static str,
     /// The numbers in parentheses.
     pub sizes: Vec<u32>,
@@ -93,7 +93,7 @@ pub(super) struct Implied {
 }
 
 impl Type {
-    /// It stands for a type of the catalogue that the parser does not know.
+    /// It stands for a type of the catalog that the parser does not know.
     pub(crate) const UNKNOWN: Self = Self {
         name: "unknown",
         sizes: Vec::new(),

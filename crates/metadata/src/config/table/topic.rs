@@ -56,7 +56,7 @@ configs! {
     String "headwater.iceberg.mode" = "disabled",
         OneOf(&["disabled", "key_value", "value_json", "value_schema_id_prefix"]),
         Medium, ClusterWide, Works, own:
-        "A Connect worker with a catalogue keeps the topic as an Iceberg table. `key_value` stores \
+        "A Connect worker with a catalog keeps the topic as an Iceberg table. `key_value` stores \
          the value as bytes. `value_json` takes the columns from plain JSON, and \
          `value_schema_id_prefix` from the value's schema in the registry.";
     String "headwater.iceberg.partition.spec" = "", Any, Medium, ClusterWide, Works, own:

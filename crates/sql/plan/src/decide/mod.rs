@@ -35,7 +35,7 @@ pub struct Environment<'a> {
     pub settings: &'a Settings,
     /// At least the existing ones among [`topics_named`].
     pub topics: &'a BTreeMap<String, TopicInfo>,
-    /// It ends the id of a new query. No earlier query of the catalogue may have had it.
+    /// It ends the id of a new query. No earlier query of the catalog may have had it.
     pub sequence: u64,
     /// Milliseconds since 1970.
     pub now_ms: i64,
@@ -65,7 +65,7 @@ pub struct Decision {
     pub create_topics: Vec<NewTopic>,
     /// The schemas to register.
     pub schemas: Vec<NewSchema>,
-    /// The records of the catalogue. All or none of them must be written.
+    /// The records of the catalog. All or none of them must be written.
     pub changes: Vec<Change>,
     /// The queries to stop.
     pub stop: Vec<String>,
@@ -123,7 +123,7 @@ impl NewSchema {
     }
 }
 
-/// Decides a statement that changes the catalogue or writes rows. The call itself changes nothing.
+/// Decides a statement that changes the catalog or writes rows. The call itself changes nothing.
 ///
 /// # Errors
 /// The statement is refused, or the registry does not answer.

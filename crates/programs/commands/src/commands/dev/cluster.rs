@@ -41,7 +41,7 @@ pub struct Cluster {
     #[arg(long, value_name = "DIR", default_value = "headwater-cluster")]
     folder: PathBuf,
 
-    /// Close the cluster with TLS, SASL and ACLs: make certificates and a user, and write the client's settings
+    /// Secure the cluster with TLS, SASL and ACLs: create certificates and a user, and write the client's settings
     #[arg(long)]
     secure: bool,
 

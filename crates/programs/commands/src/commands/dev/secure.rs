@@ -23,7 +23,7 @@ const NODE: &str = "node";
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 const SCRAM: &str = "org.apache.kafka.common.security.scram.ScramLoginModule required";
 
-/// The files of a closed cluster.
+/// The files of a secured cluster.
 pub struct Secure {
     folder: PathBuf,
     password: String,

@@ -415,7 +415,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $value }} Iceberg tables are further behind than their topics allow"
-          description: "`headwater iceberg status` names them. A backfill is late until it ends. Otherwise check the catalogue, or raise iceberg.tasks.max."
+          description: "`headwater iceberg status` names them. A backfill is late until it ends. Otherwise check the catalog, or raise iceberg.tasks.max."
 
       - alert: HeadwaterIcebergTopicIsUnserved
         expr: |
