@@ -1,37 +1,11 @@
-//! A Kafka consumer: reads partitions by assignment, or shares them with the other members of a
-//! group. It works with Headwater and with Apache Kafka from 2.1 on.
+//! A Kafka consumer.
 //!
-//! ```no_run
-//! # #[cfg(feature = "net")]
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use headwater_consumer::{Consumer, ConsumerConfig, StartAt};
-//!
-//! let mut consumer = Consumer::new(ConsumerConfig::new("localhost:9092")?)?;
-//! consumer.assign([(("orders", 0), StartAt::Earliest)]);
-//! let batch = consumer.poll_batch().await?;
-//! println!("{} records of {}", batch.len(), batch.source());
-//! # Ok(())
-//! # }
-//! ```
-//!
-//! The crate has two halves. [`core`] decides and does no I/O: answers and the time go in, requests
-//! and records come out; [`calls`] carries the requests out. The shell (feature `net`, on by default)
-//! puts a tokio task around them:
-//! [`Consumer`] is what programs use. [`ShareConsumer`] reads topics as queues, in a share group.
-//!
-//! All codecs are on by default; `zstd` needs a C compiler, and can be left out.
-//!
-//! Records own their place and share the memory they came in: they are `Send`, `'static` and cheap
-//! to clone.
-//!
-//! ```
-//! fn travels<T: Send + 'static>() {}
-//! travels::<headwater_consumer::Record>();
-//! # #[cfg(feature = "net")]
-//! travels::<headwater_consumer::Consumer>();
-//! ```
+#![cfg_attr(feature = "net", doc = include_str!("../README.md"))]
 //!
 //! # Internals
+//!
+//! [`core`] does no I/O: it takes responses and the time, and returns requests and records. [`calls`] sends the
+//! requests. The feature `net` runs both in a tokio task.
 //!
 //! Start reading at `core/mod.rs`. The crate does not know the producer, or any crate of the broker.
 //!
@@ -65,7 +39,7 @@ pub use core::{
     GroupSettings, Isolation, OffsetReset, Record, RecordHeader, Settings, StartAt, TopicPartition,
     Unreadable,
 };
-/// Admin calls, connections, and everything else that errors and settings are made of.
+/// Admin calls, connections, and the types within errors and settings.
 pub use headwater_client as client;
 pub use headwater_client::core::{
     AdminError, BackoffPolicy, CallError, ConfigError, Disposition, GroupMember, Refusal, Subject,
@@ -99,19 +73,23 @@ pub use net::*;
 /// }
 /// # assert!(!is_forbidden(&ConsumerError::Closed));
 /// ```
+///
+/// Records and consumers can move between threads.
+///
+/// ```
+/// fn assert_send<T: Send + 'static>() {}
+/// assert_send::<headwater_consumer::Record>();
+/// # #[cfg(feature = "net")]
+/// assert_send::<headwater_consumer::Consumer>();
+/// ```
 #[cfg(doctest)]
 struct Named;
 
-/// The snippets for people are compiled like all others.
-#[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../README.md")]
-struct Readme;
-
 /// The guide shows both clients; the producer is at hand for tests.
 #[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../../../docs/migrating/from-rdkafka.md")]
+#[doc = include_str!("../manual/from-rdkafka.md")]
 struct FromRdkafka;
 
 #[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../../../docs/rust/job-queues.md")]
+#[doc = include_str!("../manual/job-queues.md")]
 struct JobQueues;

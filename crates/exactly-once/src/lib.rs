@@ -44,5 +44,5 @@ pub use run::{ExactlyOnce, exactly_once};
 
 /// The example of the manual is compiled like all others.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/concepts/transactions.md")]
+#[doc = include_str!("../manual/transactions.md")]
 struct Manual;

@@ -67,5 +67,5 @@ pub use typed::{Installed, SchemaCodec};
 
 /// The examples of the manual are tests.
 #[cfg(all(doctest, feature = "avro"))]
-#[doc = include_str!("../../../docs/rust/schemas-in-rust.md")]
+#[doc = include_str!("../manual/schemas-in-rust.md")]
 struct Manual;

@@ -82,9 +82,9 @@ pub mod core {
 
 /// The examples of the manual are tests.
 #[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../../../docs/rust/streams.md")]
+#[doc = include_str!("../manual/streams.md")]
 struct Manual;
 
 #[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../../../docs/rust/streams-joins.md")]
+#[doc = include_str!("../manual/streams-joins.md")]
 struct JoinsManual;
