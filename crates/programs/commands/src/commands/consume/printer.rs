@@ -11,6 +11,7 @@ use rustix::io::ioctl_fionread;
 use std::fs::File;
 use std::io::{self, ErrorKind, IsTerminal, Write};
 use std::os::fd::AsFd;
+use std::os::unix::fs::FileTypeExt;
 use std::time::Duration;
 use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
@@ -25,6 +26,12 @@ const READER_TIME: Duration = Duration::from_secs(2);
 
 /// How often the pipe is looked at meanwhile: the system does not tell when it is empty.
 const LOOK_EVERY: Duration = Duration::from_millis(10);
+
+/// On macOS a closed pipe raises no error event, and `FIONREAD` gives 0 for a pipe's write end.
+const IS_MACOS: bool = cfg!(target_os = "macos");
+
+/// How often an idle command checks for a closed pipe on macOS.
+const CLOSED_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Standard output.
 pub struct Printer {
@@ -77,6 +84,12 @@ impl Printer {
     ///
     /// Cancel-safe.
     pub async fn reader_is_gone(&self) -> io::Error {
+        if IS_MACOS {
+            while !is_closed(&self.out) {
+                tokio::time::sleep(CLOSED_CHECK_INTERVAL).await;
+            }
+            return ErrorKind::BrokenPipe.into();
+        }
         if let Some(watch) = &self.watch
             && watch.ready(Interest::ERROR).await.is_ok()
         {
@@ -91,7 +104,7 @@ impl Printer {
     /// The reader has gone away instead.
     pub async fn hand_over(&self) -> io::Result<()> {
         let is_pipe = self.watch.is_some() && !self.is_terminal;
-        let is_full = || is_pipe && ioctl_fionread(&self.out).is_ok_and(|bytes| bytes > 0);
+        let is_full = || is_pipe && has_unread_bytes(&self.out);
         let emptied = async {
             while is_full() {
                 tokio::time::sleep(LOOK_EVERY).await;
@@ -100,7 +113,11 @@ impl Printer {
         tokio::select! {
             biased;
             gone = self.reader_is_gone() => Err(gone),
-            _ = tokio::time::timeout(READER_TIME, emptied) => Ok(()),
+            _ = tokio::time::timeout(READER_TIME, emptied) => {
+                // On macOS a pipe also looks empty once its reader has closed it.
+                let is_gone = IS_MACOS && is_closed(&self.out);
+                if is_gone { Err(ErrorKind::BrokenPipe.into()) } else { Ok(()) }
+            }
         }
     }
 
@@ -118,6 +135,19 @@ impl Printer {
         signals.count_as_heard();
         Ok(())
     }
+}
+
+fn has_unread_bytes(out: &File) -> bool {
+    if IS_MACOS {
+        return out.metadata().is_ok_and(|pipe| pipe.file_type().is_fifo() && pipe.len() > 0);
+    }
+    ioctl_fionread(out).is_ok_and(|bytes| bytes > 0)
+}
+
+fn is_closed(out: &File) -> bool {
+    let mut polled = [PollFd::new(out, PollFlags::OUT)];
+    poll(&mut polled, Some(&Timespec { tv_sec: 0, tv_nsec: 0 })).is_ok()
+        && polled.iter().any(|out| out.revents().contains(PollFlags::HUP))
 }
 
 /// Writes all of a piece, or nothing with `WouldBlock`. Standard output itself must stay a file that
