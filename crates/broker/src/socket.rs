@@ -232,11 +232,13 @@ fn send_more(stream: &TcpStream, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
 
 enum FileSent {
     /// The slice was shortened by what was sent.
+    #[cfg_attr(not(target_os = "linux"), expect(dead_code, reason = "only for sendfile"))]
     Some,
     /// The slice was shortened by these bytes, which are to be sent from memory.
     ReadInstead(Bytes),
 }
 
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only for sendfile"))]
 fn send_file(stream: &TcpStream, slice: &mut FileSlice) -> io::Result<FileSent> {
     #[cfg(target_os = "linux")]
     if slice.fd().is_some() {

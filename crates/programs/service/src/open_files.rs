@@ -6,16 +6,24 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 /// Below this the user is warned.
 const ENOUGH: u64 = 16_384;
 
+/// `OPEN_MAX` of macOS, whose soft limit starts at 256.
+const FALLBACK: u64 = 10_240;
+
 /// Sets the soft limit to the hard one.
 pub fn raise_limit() {
     let limit = getrlimit(Resource::Nofile);
     if limit.current == limit.maximum {
         return tell(limit.current);
     }
-    let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => tell(raised.current),
-        // Some systems give "unlimited" as the hard limit and refuse it as the soft one.
+    let raise =
+        |current| setrlimit(Resource::Nofile, Rlimit { current, ..limit }).map(|()| current);
+    // Some systems give "unlimited" as the hard limit and refuse it as the soft one.
+    let raised = raise(limit.maximum).or_else(|error| match limit.current {
+        Some(..FALLBACK) => raise(Some(FALLBACK)),
+        _ => Err(error),
+    });
+    match raised {
+        Ok(current) => tell(current),
         Err(error) => tracing::warn!(%error, "the limit of open files cannot be raised"),
     }
 }

@@ -2,7 +2,7 @@
 //! nobody named one, nothing happens.
 
 use std::env;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::io;
 use std::os::unix::net::UnixDatagram;
 
@@ -28,7 +28,7 @@ fn send(socket: &OsString, state: &str) -> io::Result<()> {
 
 /// `@name` is a name without a file.
 #[cfg(target_os = "linux")]
-fn abstract_name(socket: &OsStr) -> Option<&[u8]> {
+fn abstract_name(socket: &std::ffi::OsStr) -> Option<&[u8]> {
     use std::os::unix::ffi::OsStrExt;
     socket.as_bytes().strip_prefix(b"@")
 }
