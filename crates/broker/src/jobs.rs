@@ -139,6 +139,9 @@ mod tests {
     use super::*;
     use std::sync::mpsc::channel;
 
+    /// Only a failing test waits for this long.
+    const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(120);
+
     fn jobs(queued_max: usize) -> Jobs {
         Jobs::start(JobOptions { threads: 1, name: "test-job", queued_max }).expect("a thread")
     }
@@ -162,7 +165,7 @@ mod tests {
             })
             .collect();
         for _ in 0..3 {
-            heard.recv().expect("all three run at once");
+            heard.recv_timeout(WAIT_MAX).expect("all three run at once");
         }
         drop(gates);
         jobs.stop();
@@ -175,10 +178,10 @@ mod tests {
         let (started, has_started) = channel();
         let first = Box::new(move |_: &mut Outbox| {
             started.send(()).expect("heard");
-            wait.recv().expect("told");
+            wait.recv_timeout(WAIT_MAX).expect("told");
         });
         jobs.run_task(first, |_| {});
-        has_started.recv().expect("the thread is busy now");
+        has_started.recv_timeout(WAIT_MAX).expect("the thread is busy now");
         jobs.run_task(Box::new(|_| {}), |_| {});
         let here = std::thread::current().id();
         let (told, heard) = channel();

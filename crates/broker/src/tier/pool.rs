@@ -62,6 +62,9 @@ mod tests {
     use super::*;
     use std::sync::mpsc::channel;
 
+    /// Only a failing test waits for this long.
+    const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(120);
+
     #[test]
     fn work_beyond_the_threads_waits_for_its_turn() {
         let (pool, (told, heard)) = (Pool::default(), channel());
@@ -75,7 +78,10 @@ mod tests {
                 gate
             })
             .collect();
-        assert_eq!(heard.recv().unwrap() + heard.recv().unwrap(), 1);
+        assert_eq!(
+            heard.recv_timeout(WAIT_MAX).unwrap() + heard.recv_timeout(WAIT_MAX).unwrap(),
+            1
+        );
         assert_eq!((pool.waiting(), pool.is_idle()), (1, false));
         drop(gates);
         assert_eq!(heard.recv(), Ok(2));

@@ -17,6 +17,9 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+/// Only a failing test waits for this long.
+const WAIT_MAX: Duration = Duration::from_secs(120);
+
 /// What a node answers that does not lead, or no longer.
 const RETRIED: [ErrorCode; 2] = [ErrorCode::NotController, ErrorCode::RequestTimedOut];
 
@@ -112,7 +115,7 @@ impl Quorum {
                 }
             }
             // A new leader begins by committing an entry.
-            self.committed.recv().unwrap();
+            self.committed.recv_timeout(WAIT_MAX).unwrap();
         }
     }
 
@@ -120,7 +123,7 @@ impl Quorum {
     fn wait_for(&self, topic: &str) {
         let has = |node: &Node| node.handle.image().topic_named(topic).is_some();
         while !self.nodes.values().all(has) {
-            self.committed.recv().unwrap();
+            self.committed.recv_timeout(WAIT_MAX).unwrap();
         }
     }
 }
@@ -128,7 +131,7 @@ impl Quorum {
 fn ask(handle: &ControllerHandle, command: &Command) -> Result<CommandReply, CommandError> {
     let (sender, answer) = mpsc::channel();
     handle.submit(command.clone(), Box::new(move |outcome| sender.send(outcome).unwrap()));
-    answer.recv().unwrap()
+    answer.recv_timeout(WAIT_MAX).unwrap()
 }
 
 fn register() -> Command {
@@ -160,7 +163,7 @@ fn three_controllers_elect_a_leader_and_go_on_without_it() {
     let (sender, answer) = mpsc::channel();
     let answered = Box::new(move |outcome| sender.send(outcome).unwrap());
     follower.handle.submit_to_leader(create("forwarded"), answered);
-    let reply = answer.recv().unwrap().unwrap();
+    let reply = answer.recv_timeout(WAIT_MAX).unwrap().unwrap();
     let CommandReply::TopicsCreated(topics) = reply else { panic!("{reply:?}") };
     assert_eq!(topics[0].as_ref().map(|topic| &*topic.name), Ok("forwarded"));
     for node in quorum.nodes.values() {
@@ -194,7 +197,7 @@ fn a_node_without_room_for_metadata_leaves_the_lead_to_others() {
         let (sender, answer) = mpsc::channel();
         let answered = Box::new(move |state| sender.send(state).unwrap());
         quorum.nodes[&first].handle.heartbeat(heartbeat, answered);
-        answer.recv().unwrap()
+        answer.recv_timeout(WAIT_MAX).unwrap()
     };
     assert_eq!(beat(&quorum).unwrap_err().code, ErrorCode::KafkaStorageError);
     disk.plan_failures(|plan| plan.capacity_bytes = None);
@@ -220,7 +223,7 @@ fn voters_write_again_after_their_disks_were_full() {
         std::thread::yield_now();
     }
     leader.stop();
-    let outcome: Result<CommandReply, CommandError> = answer.recv().unwrap();
+    let outcome: Result<CommandReply, CommandError> = answer.recv_timeout(WAIT_MAX).unwrap();
     assert_eq!(outcome.unwrap_err().code, ErrorCode::RequestTimedOut, "the others may commit it");
     for follower in quorum.nodes.values() {
         follower.disk.plan_failures(|plan| plan.capacity_bytes = None);
@@ -240,7 +243,7 @@ fn a_node_with_a_new_disk_votes_again() {
     let (lost, other) = (others.next().unwrap(), others.next().unwrap());
     // With a known address the leader need not wait long for the old process.
     while quorum.nodes[&leader].handle.image().member(lost).is_none() {
-        quorum.committed.recv().unwrap();
+        quorum.committed.recv_timeout(WAIT_MAX).unwrap();
     }
     // The system could give a port that is closed to another test.
     let listener = quorum.nodes[&lost].listener.try_clone().unwrap();

@@ -16,6 +16,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, mpsc};
 use std::thread::JoinHandle;
 
+/// Only a failing test waits for this long.
+const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(120);
+
 fn options(folder: &Path) -> ControllerOptions {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());
     ControllerOptions {
@@ -50,7 +53,7 @@ impl Running {
     fn ask(&self, command: Command) -> Result<CommandReply, CommandError> {
         let (sender, receiver) = mpsc::channel();
         self.handle.submit(command, Box::new(move |outcome| sender.send(outcome).unwrap()));
-        receiver.recv().unwrap()
+        receiver.recv_timeout(WAIT_MAX).unwrap()
     }
 
     fn stop(self) -> Arc<Image> {
@@ -303,7 +306,7 @@ fn a_full_disk_holds_commands_up_and_loses_none() {
     assert_eq!(running.handle.failure(), None);
     disk.plan_failures(|plan| plan.capacity_bytes = None);
     for expected in 0..100 {
-        let (number, outcome) = receiver.recv().unwrap();
+        let (number, outcome) = receiver.recv_timeout(WAIT_MAX).unwrap();
         assert_eq!(number, expected);
         assert!(outcome.is_ok());
     }

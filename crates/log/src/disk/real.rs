@@ -626,6 +626,9 @@ mod tests {
     use super::*;
     use std::sync::mpsc::channel;
 
+    /// Only a failing test waits for this long.
+    const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(120);
+
     fn disk() -> (tempfile::TempDir, RealDisk) {
         let folder = tempfile::tempdir().unwrap();
         (folder, RealDisk::start(DiskOptions::default()).unwrap())
@@ -683,11 +686,11 @@ mod tests {
         let file = disk.open(&folder.path().join("f"), OpenMode::Create).unwrap();
         let task = DiskTask::Sync { files: vec![file], folders: vec![folder.path().to_owned()] };
         disk.submit(7, task).unwrap();
-        let end = ends.recv().unwrap();
+        let end = ends.recv_timeout(WAIT_MAX).unwrap();
         assert_eq!(end.token, 7);
         assert!(end.result.is_ok());
         disk.submit(8, DiskTask::SyncFolder(folder.path().join("none"))).unwrap();
-        let end = ends.recv().unwrap();
+        let end = ends.recv_timeout(WAIT_MAX).unwrap();
         assert!(end.result.unwrap_err().to_string().contains("none"));
     }
 
