@@ -65,6 +65,8 @@ mod tests {
         let line = "x --config f --set a=1 --strict --check --log-level info";
         let arguments = Arguments::try_parse_from(line.split(' ')).unwrap();
         assert!(arguments.broker.strict && arguments.check);
+        let line = "x --default a=1 --env kafka --add-scram user";
+        assert_eq!(Arguments::try_parse_from(line.split(' ')).unwrap().broker.add_scram, ["user"]);
     }
 
     #[test]

@@ -1,11 +1,11 @@
-//! The commands and options of release 0.1.1 are still there.
+//! The commands and options of releases 0.1.1 and 0.1.2 are still there.
 
 use crate::support::{finish, program};
 
 #[test]
 fn every_released_option_is_known() {
     let directory = tempfile::tempdir().unwrap();
-    for line in include_str!("released.txt").lines() {
+    for line in concat!(include_str!("released.txt"), include_str!("released-0.1.2.txt")).lines() {
         let (command, options) = line.split_once(':').unwrap();
         let (code, help) = finish(&mut program(&directory, &format!("{command} --help")));
         assert!(

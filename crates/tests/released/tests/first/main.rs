@@ -1,6 +1,6 @@
 //! Programs written against the first release, commit da85eb1: the examples of each crate's documentation as they
 //! were then. They never change, because programs of that time work with every later release.
-//! Each later release adds a module, so that all share one test program.
+//! Each later release adds a directory, so that all share one test program.
 
 #![allow(
     clippy::unwrap_used,
@@ -26,6 +26,7 @@ mod node;
 mod producer;
 mod protocol;
 mod replication;
+mod services;
 mod simulation;
 mod types;
 mod v0_1_1;
@@ -34,7 +35,7 @@ mod v0_1_1;
 #[test]
 fn every_setting_is_known() {
     let table = headwater_metadata::config::ConfigTable::get();
-    for line in include_str!("settings.txt").lines() {
+    for line in concat!(include_str!("settings.txt"), include_str!("v0_1_2/broker.txt")).lines() {
         let (kind, name) = line.split_once(' ').unwrap();
         let known = match kind {
             "topic" => table.topic(name),

@@ -4,7 +4,7 @@ use super::{lines_of, properties};
 use std::collections::BTreeSet;
 
 /// A line has a service, a setting with a valid value, and any settings that the first one needs.
-const SETTINGS: &str = include_str!("settings.txt");
+const SETTINGS: &str = released!("settings.txt");
 
 /// The warnings and the error with which a service reads these settings.
 fn complaints(service: &str, pairs: &str) -> String {
@@ -76,7 +76,7 @@ fn connect_and_its_plugins_keep_their_classes_and_settings() {
             known.extend(names.into_iter().map(|name| (section, name)));
         }
     }
-    for line in include_str!("connect.txt").lines() {
+    for line in released!("connect.txt").lines() {
         let (section, names) = line.split_once(": ").unwrap();
         for name in names.split(' ') {
             assert!(known.contains(&(section, name.to_owned())), "{section}: {name}");

@@ -26,7 +26,7 @@ fn ask(url: &str, method: &str, path: &str) -> (String, String) {
 
 fn assert_routes(service: &str, url: &str) {
     let probes = ["/healthz GET", "/readyz GET", "/metrics GET"];
-    for line in lines_of(service, include_str!("routes.txt")).into_iter().chain(probes) {
+    for line in lines_of(service, released!("routes.txt")).into_iter().chain(probes) {
         let (path, methods) = line.split_once(' ').unwrap();
         for method in methods.split(' ') {
             // A route may itself answer 404, but not with these words.
