@@ -1,6 +1,6 @@
-"""Three nodes of the last release get this program one by one, while confluent-kafka writes and reads.
+"""Three nodes of an earlier release get this program one by one, while confluent-kafka writes and reads.
 
-EARLIER_BROKER names the program of that release. Without it the round builds one from the history.
+EARLIER_BROKER names the program of that release; choose its case with --run. Without it the round builds each release from the history.
 """
 import os
 import subprocess
@@ -16,18 +16,17 @@ from brokers import CLI, Folder, kcat
 from harness import PATIENCE_S, case, contains, equal, eventually, main, run
 from nodes import PORTS, member
 
-RELEASE = "039070b3"
 AT = ",".join(f"127.0.0.1:{port}" for port in PORTS.values())
 PARTITIONS = 6
 
 
-def earlier_broker():
+def earlier_broker(commit: str) -> Path:
     if "EARLIER_BROKER" in os.environ:
-        return os.environ["EARLIER_BROKER"]
+        return Path(os.environ["EARLIER_BROKER"])
     root = Path(__file__).resolve().parents[2]
-    source = root / "target" / "interop" / RELEASE
+    source = root / "target" / "interop" / commit
     source.mkdir(parents=True, exist_ok=True)
-    subprocess.run(["tar", "-xC", source], input=subprocess.check_output(["git", "archive", RELEASE], cwd=root), check=True)
+    subprocess.run(["tar", "-xC", source], input=subprocess.check_output(["git", "archive", commit], cwd=root), check=True)
     subprocess.run(["cargo", "build", "--locked", "--target-dir=target", "--bin=headwater-broker"], cwd=source, check=True)
     return source / "target" / "debug" / "headwater-broker"
 
@@ -87,10 +86,9 @@ def demand_stored(name, written):
         assert found.split() == wanted, f"{name}-{partition} has {len(found.split())} records of {len(wanted)}"
 
 
-@case
-def a_cluster_upgrades_node_by_node_under_load():
+def upgrade_from(commit: str) -> None:
     with Folder() as folder, ExitStack() as running:
-        with patch("brokers.BINARY", earlier_broker()):
+        with patch("brokers.BINARY", earlier_broker(commit)):
             nodes = {node: running.enter_context(member(Path(folder), node)) for node in PORTS}
         for broker in nodes.values():
             broker.serving()
@@ -137,6 +135,16 @@ def a_cluster_upgrades_node_by_node_under_load():
         eventually(lambda: contains(run([CLI, "-b", AT, "mirror", "create", "m", "--source", AT], fails=True), "cannot mirror itself"))
         for broker in nodes.values():
             equal(broker.stop(), 0)
+
+
+@case
+def a_cluster_of_0_1_1_upgrades_node_by_node_under_load() -> None:
+    upgrade_from("039070b3")
+
+
+@case
+def a_cluster_of_0_1_2_upgrades_node_by_node_under_load() -> None:
+    upgrade_from("c0e33b7e")
 
 
 if __name__ == "__main__":

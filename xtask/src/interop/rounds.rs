@@ -332,12 +332,12 @@ pub const ROUNDS: &[Round] = &[
         limit_s: 1_200,
         ..BASE
     },
-    // It builds the last release, which takes too long for the gate.
+    // It builds earlier releases, which takes too long for the gate.
     Round {
         name: "upgrade",
         bounded: false,
         program: Program::Folders { script: "round_upgrade.py" },
-        limit_s: 1_200,
+        limit_s: 2_400,
         ..BASE
     },
     Round {
