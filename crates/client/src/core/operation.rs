@@ -217,7 +217,11 @@ pub struct Run<O: Operation> {
 impl<O: Operation> Run<O> {
     /// Starts an operation.
     pub fn new(operation: Arc<O>, policy: RunPolicy, now_ms: u64) -> Self {
-        let waiting = operation.keys().into_iter().map(|key| (key, Waiting::default())).collect();
+        // This type is compiled for each operation, and each `collect` into a map would add a copy of the sort.
+        let mut waiting = BTreeMap::new();
+        for key in operation.keys() {
+            waiting.insert(key, Waiting::default());
+        }
         Self {
             backoff: Backoff::new(policy.backoff, policy.seed),
             resume_ms: now_ms,
@@ -361,8 +365,10 @@ impl<O: Operation> Run<O> {
         if let Some(route) = route {
             let call = CallId(self.next_call);
             self.next_call += 1;
-            let taken: BTreeMap<_, _> =
-                keys.iter().filter_map(|key| self.waiting.remove_entry(key)).collect();
+            let mut taken = BTreeMap::new();
+            for key in &keys {
+                taken.extend(self.waiting.remove_entry(key));
+            }
             self.under_way.insert(call, taken);
             return Some(Action::Send { call, route, keys: keys.into() });
         }
@@ -388,7 +394,9 @@ impl<O: Operation> Run<O> {
                 self.retry(key, waiting, error.clone());
             }
         } else {
-            self.settled.extend(keys.into_keys().map(|key| (key, Err(error.clone()))));
+            for key in keys.into_keys() {
+                self.settled.insert(key, Err(error.clone()));
+            }
         }
     }
 
