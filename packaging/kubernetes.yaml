@@ -56,7 +56,7 @@ spec:
                 matchLabels: {app: headwater}
       containers:
         - name: headwater
-          image: registry.example/headwater:0.1.2
+          image: registry.example/headwater:0.1.3
           env:
             - name: NAMESPACE
               valueFrom:

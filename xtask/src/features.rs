@@ -10,8 +10,14 @@ use anyhow::{Result, ensure};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The platform without cloud storage and the connectors for other systems.
+const SERVICES: [&str; 2] = ["--no-default-features", "--features=services"];
+
 /// The arguments of `cargo demo` that choose its features.
-const DEMO: [&str; 2] = ["--no-default-features", "--features=headwater-platform/services"];
+const DEMO: [&str; 2] = ["--no-default-features", "--features=services,shared-build"];
+
+/// These crates choose the connectors and the object stores, so a larger build has to compile them again.
+const REBUILT_AFTER_DEMO: [&str; 3] = ["headwater-launch", "headwater-parts", "headwater-platform"];
 
 /// The broker alone, with the feature that it has in packages.
 const CLOUD_BROKER: [&str; 2] = ["--package=headwater-server", "--features=cloud-storage"];
@@ -86,7 +92,7 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let metadata = commands::metadata(false)?;
     let own = packages::own(&metadata, &commands::root()?)?;
     let tested = resolve(&["--workspace", "--edges=normal,dev,no-proc-macro"])?;
-    let mut builds = vec![DEMO.to_vec(), CLOUD_BROKER.to_vec()];
+    let mut builds = vec![SERVICES.to_vec(), CLOUD_BROKER.to_vec()];
     builds.extend(own.iter().filter(|it| it.published).map(|it| vec!["--package", &it.name]));
     let mut findings = BTreeMap::new();
     for build in builds {
@@ -98,11 +104,41 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     }
     ensure!(findings.is_empty(), "ask for these features, or list them in xtask/src/features.rs");
 
-    check(&DEMO)?;
+    check_shared_build()?;
     for name in COMPILED_ALONE {
         check(&[&format!("--package=headwater-{name}")])?;
     }
     if checks_each { check_each_feature(&metadata) } else { Ok(()) }
+}
+
+/// Fails if `cargo smoke` or `cargo test --workspace` would compile a library of the demo again.
+fn check_shared_build() -> Result<()> {
+    let units = |build: &[&str]| -> Result<BTreeSet<String>> {
+        let mut tree = commands::cargo(&["tree", "--locked", "--prefix=none", "--format={p} {f}"])?;
+        let tree = commands::output(tree.args(build))?;
+        Ok(tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect())
+    };
+    // The demo resolves the dependencies of `demo-features`, but compiles only those that the programs need.
+    let compiled = units(&[&SERVICES[..], &["--edges=no-dev"]].concat())?;
+    let mut compiled: BTreeSet<_> = compiled.iter().map(|unit| name_of(unit)).collect();
+    compiled.remove("headwater-demo-features");
+    let mut demo = units(&[&DEMO[..], &["--edges=no-dev"]].concat())?;
+    demo.retain(|unit| compiled.contains(name_of(unit)));
+    for (build, rebuilt) in [(&DEMO[..], &[][..]), (&["--workspace"], &REBUILT_AFTER_DEMO)] {
+        let tested = units(build)?;
+        let differing: Vec<_> =
+            demo.difference(&tested).filter(|unit| !rebuilt.contains(&name_of(unit))).collect();
+        ensure!(
+            differing.is_empty(),
+            "`cargo test {}` gives these libraries more features than the demo. Add them in crates/programs/demo-features: {differing:#?}",
+            build.join(" ")
+        );
+    }
+    Ok(())
+}
+
+fn name_of(unit: &str) -> &str {
+    unit.split_once(' ').map_or(unit, |(name, _)| name)
 }
 
 fn check(build: &[&str]) -> Result<()> {
@@ -173,14 +209,19 @@ mod tests {
             built.keys().any(|(name, _)| name == "headwater-tier-cloud")
         };
         assert!(has_it(&[]) && has_it(&CLOUD_BROKER));
-        assert!(!has_it(&DEMO) && !has_it(&["--package=headwater-server"]));
+        assert!(!has_it(&SERVICES) && !has_it(&["--package=headwater-server"]));
     }
 
     #[test]
-    fn the_demo_and_its_command_line_share_the_checked_features() {
+    fn the_tests_reuse_the_libraries_of_the_demo() {
+        check_shared_build().unwrap();
+    }
+
+    #[test]
+    fn the_aliases_have_the_features_of_the_demo() {
         let path = commands::root().unwrap().join(".cargo/config.toml");
         let config: toml::Table = std::fs::read_to_string(path).unwrap().parse().unwrap();
-        for alias in ["demo", "headwater"] {
+        for alias in ["demo", "headwater", "smoke", "tutorial"] {
             assert!(config["alias"][alias].as_str().unwrap().contains(&DEMO.join(" ")), "{alias}");
         }
     }

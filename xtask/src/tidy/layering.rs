@@ -354,6 +354,10 @@ const IMPURE: [&str; 17] = [
 /// Findings about what one package of ours depends on.
 pub fn check(package: &Package) -> Vec<Finding> {
     let mut findings = Vec::new();
+    // It has no code, and its dependencies only choose features.
+    if package.name == "headwater-demo-features" {
+        return findings;
+    }
     let place = format!("{}/Cargo.toml", package.folder);
     let allowed = EDGES.iter().find(|(name, _)| *name == package.name).map(|(_, allowed)| *allowed);
     for dependency in package.dependencies.iter().filter(|one| one.kind == Kind::Normal) {
@@ -403,7 +407,12 @@ mod tests {
 
     fn with(name: &str, kind: Kind, optional: bool, dependency: &str) -> Vec<Finding> {
         let mut package = sample_package(name, "crates/x");
-        package.dependencies.push(Dependency { name: dependency.to_owned(), kind, optional });
+        package.dependencies.push(Dependency {
+            name: dependency.to_owned(),
+            kind,
+            optional,
+            is_packaged: true,
+        });
         check(&package)
     }
 
