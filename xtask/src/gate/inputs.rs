@@ -11,7 +11,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::process::Command;
 
 /// Paths that count only for a step that names them. Apart from that, only steps that always run read them.
-const COUNTED_IF_NAMED: [&str; 17] = [
+const COUNTED_IF_NAMED: &[&str] = &[
     "CHANGELOG.md",
     "README.md",
     "deny.toml",
@@ -29,6 +29,7 @@ const COUNTED_IF_NAMED: [&str; 17] = [
     "xtask/src/old_data.rs",
     "xtask/src/release.rs",
     "xtask/src/tidy/",
+    "xtask/tools/cross-check",
     "xtask/tools/installed",
 ];
 

@@ -70,6 +70,17 @@ const IGNORED_TESTS: [(&str, &str, &[Input]); 17] = [
     ("ksqlDB cases", "sql-test", &[]),
 ];
 
+/// The type checks for other platforms: the step, the target, and the options that choose the packages. The programs are the default.
+const PLATFORMS: [(&str, &str, &[&str]); 3] = [
+    ("macOS on Arm", "aarch64-apple-darwin", &["--bins", "--test=*"]),
+    ("Linux on Arm", "aarch64-unknown-linux-gnu", &["--bins", "--test=*"]),
+    (
+        "clients on Windows",
+        "x86_64-pc-windows-msvc",
+        &["-pheadwater-client", "-pheadwater-producer", "-pheadwater-consumer"],
+    ),
+];
+
 /// A step and its inputs.
 pub struct Check {
     pub step: Step,
@@ -102,8 +113,9 @@ fn chore(words: &[&str]) -> Result<Command> {
 
 /// The steps that need no foreign tools. Builds have no inputs here, because cargo knows what is fresh.
 ///
-/// The optimised build stands first in its lane, because two lanes wait for it. Clippy locks the directory of debug builds, so it
-/// stands behind "packages", which lets the tests begin first.
+/// The README's two commands run first, and the demo builds alone to show its time. "test build" then replaces the demo's programs with
+/// the complete ones. The optimised build has the clients' priority, because two lanes wait for it. Clippy locks the directory of debug
+/// builds, so it stands behind "packages", which lets the tests begin first.
 pub fn own() -> Result<Vec<Check>> {
     let cores = |name, after, command| Check::new(name, Lane::Cores, after, command);
     let search = |name, after, command| Check::new(name, Lane::Searches, after, command);
@@ -120,9 +132,11 @@ pub fn own() -> Result<Vec<Check>> {
         cores("format", &[], cargo(&["fmt", "--all", "--check"])?),
         cores("style", &[], chore(&["tidy"])?),
         cores("generated code", &[], chore(&["codegen", "--check"])?),
+        Check::new("demo build", Lane::Tests, FAST, cargo(&["demo", "--version"])?),
+        Check::new("smoke tests", Lane::Tests, &["demo build"], cargo(&["smoke"])?),
         Check::new("test build", Lane::Tests, FAST, chore(&["ignored-tests", "--build-only"])?),
         Check::new("tests", Lane::Tests, &["test build"], tests),
-        cores("optimised build", FAST, optimised_build(&programs)?),
+        Check::new("optimised build", Lane::Clients, &["demo build"], optimised_build(&programs)?),
         cores("packages", &["test build"], cargo(&packages)?),
         cores("clippy", FAST, clippy),
         cores("docs and released API", FAST, chore(&["api"])?),
@@ -175,10 +189,16 @@ pub fn foreign() -> Result<Vec<Check>> {
     browser.envs([("PLATFORM", &platform), ("CLI", &cli)]);
     let services = ["console", "registry", "connect", "sql", "rest", "postgres-source"].map(Built);
     let mut checks = vec![
-        clients("foreign tools", &[], Command::new(root.join("xtask/interop/install"))),
+        clients("foreign tools", &["demo build"], Command::new(root.join("xtask/interop/install"))),
         clients("scripts", &["foreign tools"], Command::new(root.join("xtask/lint/run"))),
         clients("console", prepared, browser).reads(&BROKER).reads(&PLATFORM).reads(&services),
     ];
+
+    for (name, target, packages) in PLATFORMS {
+        let mut command = Command::new(root.join("xtask/tools/cross-check"));
+        command.arg(target).args(packages).current_dir(&root);
+        checks.push(Check::new(name, Lane::Cores, FAST, command));
+    }
 
     let mut packaging = Command::new(root.join("packaging/check/run.py"));
     packaging.arg(built.join("debug"));
