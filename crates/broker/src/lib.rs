@@ -1,23 +1,10 @@
-//! The shell around the Headwater node: listeners, worker threads, timers, I/O threads, metrics.
-//! Start a Kafka-compatible broker in your own program or test:
+//! The Headwater broker as a library. Start with [`Broker`], or with [`testing`] in a test.
 //!
-//! ```no_run
-//! # async fn demo() -> Result<(), Box<dyn std::error::Error>> {
-//! use headwater_broker::{Broker, BrokerOptions};
-//!
-//! let broker = Broker::start(BrokerOptions::ephemeral()?).await?;
-//! println!("bootstrap.servers={}", broker.bootstrap());
-//! // ... use any Kafka client ...
-//! broker.shutdown().await?;
-//! # Ok(())
-//! # }
-//! ```
-//!
-//! It is the very broker that the `headwater-broker` binary runs. A broker owns its threads, so any
-//! number of them live in one process, and it says nothing unless a `tracing` subscriber listens.
-//! For tests there is [`testing`], with a clock and faults that the test controls.
+#![doc = include_str!("../README.md")]
 //!
 //! # Internals
+//!
+//! The crate adds listeners, threads, timers and metrics to `headwater-node`, which handles the requests.
 //!
 //! Start reading at `start.rs`, then `worker.rs` and `connection.rs`. `shared.rs` delivers the node's effects. The
 //! crate decides nothing about requests, and does not know what an API does. A test changes clocks, connections and
@@ -48,7 +35,7 @@
 //! ## Memory
 //!
 //! - Frames of up to 64 KiB are slices of their worker's buffer (`receive.rs`). A larger frame gets its own buffer,
-//!   once earlier requests let it begin and the pool has room. A frame over 2 MiB needs one of four places
+//!   once earlier requests let it begin and the pool has room. A frame over 2 MiB needs one of four slots
 //!   (`frame_budget.rs`).
 //! - A produced batch of 16 KiB or more is never copied in user space, except by TLS. Its first 16 bytes (base
 //!   offset, length and epoch, which the CRC does not cover) are written from a patched copy. So a frame can be

@@ -1,36 +1,17 @@
-//! A Kafka client: connections, version negotiation, metadata, routing, retries and admin calls.
+//! A Kafka admin client, and the connections that all of Headwater's clients use.
 //!
-//! The crate has two halves. [`core`] decides and does no I/O: bytes and the time go in, frames
-//! and events come out, so the same code serves programs, the broker and the simulator; [`calls`] is
-//! the way from there to a broker and back, for whatever opens connections. The shell (feature `net`,
-//! on by default) puts tokio's sockets and clock around both: [`AdminClient`] is what
-//! most programs use, [`Client`] the connections and metadata beneath, [`Connection`] one broker.
-//!
-//! [`typed`] is what producers and consumers share to write and read keys and values as types,
-//! [`metrics`] what they count.
-//!
-//! It works with Headwater and with Apache Kafka from 2.1 on: each request is sent in the highest
-//! version that both sides know.
-//!
-//! ```no_run
-//! # #[cfg(feature = "net")]
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use headwater_client::{AdminClient, ClientConfig, parse_bootstrap};
-//!
-//! let admin = AdminClient::new(ClientConfig::new(parse_bootstrap("localhost:9092")?));
-//! for topic in admin.list_topics().await? {
-//!     println!("{} has {} partitions", topic.name, topic.partitions);
-//! }
-//! # Ok(())
-//! # }
-//! ```
+#![cfg_attr(feature = "net", doc = include_str!("../README.md"))]
 //!
 //! # Internals
+//!
+//! [`core`] does no I/O: it takes bytes and the time, and returns frames and events. So programs, the broker and the
+//! simulation run the same code. The feature `net` adds tokio's sockets and timers. Producers and consumers share
+//! the serializers in [`typed`], and [`metrics`].
 //!
 //! Start reading at `core/mod.rs`, then `calls/mod.rs`. The crate does not know records and groups as producers and
 //! consumers see them.
 //!
-//! `calls` picks the broker and the version for a request, and tells the core what the answer teaches. Its async
+//! [`calls`] picks the broker and the version for a request, and updates the core from the response. Its async
 //! code names no runtime, so both tokio and the simulation run it. `net/names.rs` resolves host names, also for
 //! connections between nodes.
 
@@ -48,7 +29,7 @@ pub use crate::core::{
     Destination, Disposition, FrameError, MetadataRequestFor, Operation, Refusal, Route, SendError,
     Subject, Unroutable, Unsupported, VersionRange, admin, parse_bootstrap,
 };
-/// Kafka's messages, for whoever calls a broker where none of the admin calls will do.
+/// Kafka's messages, for requests that the admin client does not offer.
 pub use headwater_protocol as protocol;
 pub use headwater_protocol::records::CompressionError;
 pub use headwater_protocol::wire::Str;
@@ -71,8 +52,3 @@ pub mod internal {
     pub use crate::net::token_answer::TokenAnswer;
     pub use crate::prometheus::{CONTENT_TYPE as METRICS_CONTENT_TYPE, Family, Page};
 }
-
-/// The snippets for people are compiled like all others.
-#[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../README.md")]
-struct Readme;

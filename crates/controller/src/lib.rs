@@ -1,51 +1,21 @@
-//! The Raft quorum that decides a Headwater cluster's metadata.
+//! The Raft quorum of a Headwater cluster.
 //!
-//! - [`core`]: what happens, without I/O: commands are decided against the newest image, proposed
-//!   to Raft, and once committed applied, published and answered. Consensus is the crate `raft`;
-//!   everything a peer sends is checked before it gets there.
-//! - [`storage`]: where it lasts: the log `__cluster_metadata-0`, kept by `headwater-log`, a small
-//!   two-slot file for Raft's own state, and snapshots of the image.
-//! - [`first_start`]: how an empty folder begins a quorum or joins one.
-//! - [`recovery`]: how one survivor goes on after the loss of the majority.
-//! - `sessions`: which brokers live, told by their heartbeats.
-//! - [`driver`]: the two put together, without a thread, a clock or chance.
-//! - `shell` (feature `net`, on by default): the thread that runs it, behind a `ControllerHandle`.
-//! - `grpc` (the same): how controllers and brokers of one cluster talk. A quorum of one opens no port.
+#![cfg_attr(feature = "net", doc = include_str!("../README.md"))]
 //!
-//! A quorum of one takes the same road as a large one, only that it elects itself at once.
-//! Start reading at [`driver::Driver`].
+//! # Main modules
 //!
-//! ```
-//! # #[cfg(feature = "net")]
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use headwater_controller::{ControllerHandle, ControllerOptions, SnapshotEvery};
-//! use headwater_log::{DiskOptions, RealDisk};
-//! use headwater_metadata::command::InitializeCluster;
-//! use headwater_metadata::decide::Policy;
-//! use std::sync::Arc;
-//!
-//! let folder = tempfile::tempdir()?;
-//! let options = ControllerOptions {
-//!     disk: Arc::new(RealDisk::start(DiskOptions::default())?),
-//!     log_folder: folder.path().to_owned(),
-//!     node: headwater_types::BrokerId(1),
-//!     initialize: InitializeCluster { cluster_id: "mine".into(), features: Vec::new() },
-//!     policy: Policy::free(),
-//!     snapshot_every: SnapshotEvery::default(),
-//! };
-//! let (controller, thread) = ControllerHandle::start(options, Box::new(|committed| {
-//!     println!("the metadata reaches {:?}", committed.image.position());
-//! }))?;
-//! assert_eq!(controller.image().cluster_id().map(|id| &**id), Some("mine"));
-//! controller.shutdown();
-//! thread.join().unwrap();
-//! # Ok(())
-//! # }
-//! # #[cfg(not(feature = "net"))]
-//! # fn main() {}
-//! ```
+//! - [`core`] does no I/O. It validates a command against the newest image and proposes it to Raft. After the commit
+//!   it applies the records, publishes the image and replies. It checks each peer's message before `raft` gets it.
+//! - [`storage`] keeps the log `__cluster_metadata-0`, a two-slot file with Raft's own state, and snapshots.
+//! - [`driver`] joins the two. It has no thread, clock or source of randomness.
+//! - [`first_start`] lets a node with an empty directory form or join a quorum.
+//! - [`recovery`] lets one surviving node continue after the majority is lost.
+//! - `shell` runs the driver on a thread, and `grpc` connects controllers and brokers. Both need the feature `net`.
 //!
 //! # Internals
+//!
+//! Start reading at [`driver::Driver`]. A quorum of one runs the same code as a larger one, but elects itself at
+//! once. `sessions.rs` tracks the brokers' heartbeats.
 //!
 //! The crate does not know partitions' data or clients' requests. One Raft entry is one batch of one record.
 //! `docs/contributing/metadata-log.md` describes the files and their rules.
@@ -82,9 +52,15 @@ pub use self::shell::{
     Answer, ControllerHandle, MemberError, OnCommitted, QuorumNetwork, QuorumOptions, RaftTimings,
     SessionAnswer, StartError,
 };
+/// The disk and the log that store the metadata.
+pub use headwater_log as log;
+/// The commands that a controller takes, and the image that it publishes.
+pub use headwater_metadata as metadata;
+/// Offsets, epochs, ids and Kafka's error codes.
+pub use headwater_types as types;
 
 pub mod messages {
-    //! What members of a quorum send to each other, for programs that carry it in their own way.
+    //! The messages between members of a quorum, for programs with their own transport.
     pub use crate::generated::controller::{
         RaftEntry, RaftMessage, SnapshotChunk, SnapshotMark, SnapshotRequest,
     };

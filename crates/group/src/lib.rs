@@ -1,30 +1,19 @@
-//! Consumer groups: who is a member, who reads what, and how far they have come.
+//! Kafka's group coordinator as a state machine.
 //!
-//! [`Groups`] holds the groups of one partition of `__consumer_offsets` and is a
-//! [`Machine`](headwater_coordinator::Machine): requests come in as the protocol's own messages, what
-//! is decided leaves as Kafka's own records. Classic groups lie in `classic`, those of KIP-848 in
-//! `consumer`, those of KIP-1071 in `streams`, and the committed offsets of all in `offsets`.
+#![doc = include_str!("../README.md")]
 //!
-//! No I/O and no clock; what else must be known (topics, settings) is asked of a [`World`].
+//! # Main types
 //!
-//! A broker that does not lead the partition, or is still loading it, has no groups to ask. The request
-//! itself knows how its API spells that:
-//!
-//! ```
-//! use headwater_group::{Api, Response};
-//! use headwater_protocol::messages::sync_group::SyncGroupRequest;
-//! use headwater_types::ErrorCode;
-//!
-//! let request = Api::SyncGroup(SyncGroupRequest::default());
-//! let Response::SyncGroup(answer) = request.refuse(ErrorCode::CoordinatorLoadInProgress) else {
-//!     unreachable!("the answer is of the request's API")
-//! };
-//! assert_eq!(answer.error_code, ErrorCode::CoordinatorLoadInProgress.code());
-//! ```
+//! - [`Groups`] holds the groups of one partition of `__consumer_offsets`. It takes Kafka's requests, and emits records
+//!   in Kafka's format.
+//! - A [`Loader`] restores the groups from those records, and returns the [`Shard`] that serves requests.
+//! - A [`World`] supplies topics and settings.
+//! - [`Api::refuse`] builds the error response for a broker that does not lead the partition, or is still loading it.
 //!
 //! # Internals
 //!
-//! Start reading at `groups.rs`.
+//! Start reading at `groups.rs`. Classic groups are in `classic`, those of KIP-848 in `consumer`, and those of
+//! KIP-1071 in `streams`. `offsets` has the committed offsets of all three.
 //!
 //! - [`Groups`] leaves the records of share groups (KIP-932) alone, because its enums cannot grow. A broker hosts
 //!   `AllGroups` (`all.rs`), which adds the share groups in `share`.
@@ -63,6 +52,12 @@ pub use api::{Api, Caller, Request, Response};
 pub use event::{Cause, Event, Removal};
 pub use figures::GroupFigures;
 pub use groups::Groups;
+/// The types that a [`Shard`] and a [`Loader`] return.
+pub use headwater_coordinator as coordinator;
+/// Kafka's requests, responses and record batches.
+pub use headwater_protocol as protocol;
+/// Offsets, epochs, ids and Kafka's error codes.
+pub use headwater_types as types;
 pub use record::Record;
 pub use streams::StreamsHeartbeatAnswer;
 pub use world::{GroupSettings, MigrationPolicy, News, Settings, StreamsSettings, Topic, World};
@@ -75,11 +70,11 @@ pub mod internal {
     pub use crate::world::ShareSettings;
 }
 
-/// The groups of one partition of `__consumer_offsets`, at work.
+/// Serves the groups of one partition of `__consumer_offsets`.
 pub type Shard = headwater_coordinator::Shard<Groups>;
 
 /// Loads a [`Shard`].
 pub type Loader = headwater_coordinator::Loader<Groups>;
 
-/// What a group can do in one step.
+/// The context of one step of a group.
 pub(crate) type Turn<'a> = headwater_coordinator::Turn<'a, Groups>;

@@ -1,89 +1,15 @@
-//! One partition's log on disk, in Apache Kafka's own file formats.
+//! The storage of one partition.
 //!
-//! Start at [`Log`] (append, read, sync, retention, truncation) and [`LogFolder`] (a folder full of
-//! logs: lock, identity, checkpoints, clean stop). All file I/O goes through [`Disk`]; no clock and
-//! no randomness is in here: times and ids are arguments.
+#![doc = include_str!("../README.md")]
 //!
-//! A log has two ends: [`Log::log_end`] is behind the last record written, [`Log::durable_end`]
-//! behind the last one known to be on stable storage.
+//! # Main types
 //!
-//! ```
-//! use headwater_log::{
-//!     AppendOptions, Disk, Log, LogConfig, LogIdentity, MemoryDisk, OpenKind, ReadLimit,
-//! };
-//! use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord};
-//! use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, Uuid};
-//! use std::sync::Arc;
-//!
-//! let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
-//! let identity = LogIdentity {
-//!     topic: "orders".into(),
-//!     topic_id: Uuid([1; 16]),
-//!     partition: PartitionIndex(0),
-//! };
-//! let folder = "/data/orders-0".as_ref();
-//! let config = Arc::new(LogConfig::default());
-//! let now_ms = 1_700_000_000_000;
-//! let mut log =
-//!     Log::open(Arc::clone(&disk), folder, identity, config, now_ms, OpenKind::UNKNOWN)?;
-//!
-//! let mut batch = BatchBuilder::new(BatchOptions::default());
-//! batch.push(NewRecord { timestamp: now_ms, value: Some(b"hello"), ..NewRecord::default() })?;
-//! let batches = vec![batch.finish()?];
-//! let options = AppendOptions::default();
-//! let appended = log.append_as_leader(batches, LeaderEpoch(0), now_ms, options)?;
-//! assert_eq!((appended.first, log.durable_end()), (Offset(0), EndOffset(0)));
-//!
-//! if let Some(plan) = log.begin_sync() {
-//!     let result = plan.run(&*disk);
-//!     log.complete_sync(plan, result)?;
-//! }
-//! assert_eq!(log.durable_end(), EndOffset(1));
-//!
-//! let limit = ReadLimit { max_bytes: 1024, at_least_one: true, upper: log.log_end() };
-//! assert_eq!(log.read(Offset(0), limit)?.next, Offset(1));
-//! # Ok::<(), Box<dyn std::error::Error>>(())
-//! ```
-//!
-//! ```
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! use headwater_log::{
-//!     AppendOptions, Disk, Log, LogConfig, LogIdentity, MemoryDisk, OpenKind, ReadLimit,
-//! };
-//! use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord};
-//! use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, TopicId};
-//! use std::{path::Path, sync::Arc};
-//!
-//! let disk = MemoryDisk::new();
-//! disk.create_folder(Path::new("/data"))?;
-//! let disk: Arc<dyn Disk> = Arc::new(disk);
-//! let identity = LogIdentity {
-//!     topic: "orders".into(),
-//!     topic_id: TopicId::default(),
-//!     partition: PartitionIndex(0),
-//! };
-//! let (folder, config) = (Path::new("/data/orders-0"), Arc::new(LogConfig::default()));
-//! let mut log = Log::open(disk.clone(), folder, identity, config, 0, OpenKind::UNKNOWN)?;
-//!
-//! let mut batch = BatchBuilder::new(BatchOptions::default());
-//! batch.push(NewRecord { value: Some(b"an order"), ..NewRecord::default() })?;
-//! let batches = vec![batch.finish()?];
-//! let appended = log.append_as_leader(batches, LeaderEpoch(0), 0, AppendOptions::default())?;
-//! assert_eq!((appended.first, log.log_end()), (Offset(0), EndOffset(1)));
-//!
-//! // Written is not yet durable: a sync is begun, run anywhere, and completed.
-//! assert_eq!(log.durable_end(), EndOffset(0));
-//! while let Some(plan) = log.begin_sync() {
-//!     let result = plan.run(&*disk);
-//!     log.complete_sync(plan, result)?;
-//! }
-//! assert_eq!(log.durable_end(), EndOffset(1));
-//!
-//! let limit = ReadLimit { max_bytes: 1 << 20, at_least_one: true, upper: log.durable_end() };
-//! assert!(log.read(Offset(0), limit)?.bytes > 0);
-//! # Ok(())
-//! # }
-//! ```
+//! - [`Log`] appends, reads, syncs, truncates and applies retention. [`Log::log_end`] follows the last written record,
+//!   and [`Log::durable_end`] follows the last record on stable storage.
+//! - [`LogFolder`] manages a directory of logs: its lock, identity, checkpoints and clean shutdown.
+//! - All file I/O goes through a [`Disk`]: [`RealDisk`], or [`MemoryDisk`] in tests. Times and ids are arguments.
+//! - [`records`] builds and reads batches. This crate enables no compression codec. For compressed records, also
+//!   depend on `headwater-protocol`, whose default features have all four.
 //!
 //! # Internals
 //!
@@ -120,7 +46,7 @@
 //! A closed segment's index of aborted transactions is checked once against its `.txncrc`, under the partition's
 //! lock. A fetch then reads only the 4 KB blocks that it needs. After a mismatch the broker scans the segment
 //! instead, also under the lock. For a closed segment it does so once after each start, until `log repair` rebuilds
-//! the index. An index that Apache Kafka or 0.1.0 at `da85eb1` has closed has no checksum, so only `log verify`
+//! the index. An index that Apache Kafka or an early build of 0.1.0 wrote has no checksum, so only `log verify`
 //! finds damage in it.
 //!
 //! ## Damage outside the records
@@ -140,12 +66,11 @@
 //!   offsets, sequences and codec.
 //! - For a swap the log only renames files, in two steps. The compaction syncs before and between them, while the
 //!   log is in use.
-//! - If segments are truncated or removed meanwhile, the compaction is void.
+//! - If segments are truncated or removed meanwhile, the log discards the compaction.
 //! - An unreadable or inconsistent batch stops the partition's compaction, with file, position and offset. If the
 //!   batch is damaged, the replica is repaired as after any other read.
 //! - A compacted log has no gaps: an empty batch of 61 bytes takes the offsets of removed ones. So after a crash
-//!   the new segment itself says how to finish its swap. This costs space if each record came in its own batch. Of
-//!   60,000 such records of 145 bytes 18,956 stayed, and 9,069 empty batches took a sixth of the file.
+//!   the new segment itself says how to finish its swap. This costs space if each record came in its own batch.
 //! - Kafka's compaction drops the empty batches, so gaps before the offset in `cleaner-offset-checkpoint` are
 //!   accepted.
 //!
@@ -153,7 +78,7 @@
 //!
 //! Kafka before 2.0 left segments whose offsets are too far apart for an index. Compaction splits them.
 //!
-//! Logs of 0.1.0 at `da85eb1` may hold batches whose header names no largest timestamp. Time indexes skip such
+//! Logs from early builds of 0.1.0 may hold batches whose header names no largest timestamp. Time indexes skip such
 //! batches, so retention, lookups and the expiry of producers use the first record's timestamp
 //! (`Head::unindexed_timestamp`).
 
@@ -182,6 +107,9 @@ pub use folder::{
     CheckpointTurn, CleanStop, FolderError, FolderOptions, FolderSurvey, FoundPartition, FutureLog,
     LogFolder, MetadataLog, PartitionCheckpoint, survey_folder,
 };
+pub use headwater_protocol::records;
+/// Offsets, epochs, ids and Kafka's error codes.
+pub use headwater_types as types;
 pub use journal::{Commit, Reclaim, ReplaySummary};
 pub use log::{
     AbortedTransaction, ActiveProducer, AppendOptions, Appended, Checkpointed, CleanError,

@@ -1,34 +1,6 @@
-//! A Kafka producer for Headwater and Apache Kafka (2.1 and later), in Rust alone.
+//! A Kafka producer.
 //!
-//! ```no_run
-//! # #[cfg(feature = "net")]
-//! # async fn example() -> Result<(), Box<dyn std::error::Error>> {
-//! use headwater_producer::{Producer, ProducerConfig, Record};
-//! use std::time::Duration;
-//!
-//! let producer = Producer::new(ProducerConfig::new("localhost:9092"))?;
-//!
-//! // The first await waits for room, the second for the broker.
-//! let place = producer.send(Record::to("orders").key("42").value("an order")).await?.await?;
-//! println!("{}-{} at {:?}", place.topic, place.partition, place.offset);
-//!
-//! // Many at once: nothing is lost when a `Delivery` is dropped.
-//! for order in 0..1_000_000 {
-//!     drop(producer.send(Record::to("orders").value(&order.to_string())).await?);
-//! }
-//! producer.close(Duration::from_secs(30)).await?;
-//! # Ok(())
-//! # }
-//! ```
-//!
-//! A record is written into the batch of its partition while `send` runs, so it is borrowed, and
-//! nothing of it is copied twice. Batches are sent as the settings say ([`ProducerConfig`]), each
-//! once and in order, also when brokers fail: the producer is idempotent unless told otherwise.
-//!
-//! The crate has two halves. [`core`] decides and does no I/O, and [`calls`] carries its requests out;
-//! the tokio shell (feature `net`, on by default) puts sockets and clocks around them. Features
-//! `gzip`, `snappy` and `lz4` are on; `zstd` needs a C compiler. `BlockingProducer` is for programs
-//! without a runtime.
+#![cfg_attr(feature = "net", doc = include_str!("../README.md"))]
 //!
 //! # Traces
 //!
@@ -46,10 +18,12 @@
 //!
 //! # Transactions
 //!
-//! The records of a `TransactionalProducer` become visible together or not at all. The crate `headwater-exactly-once` joins
-//! it with a consumer.
+//! The crate `headwater-exactly-once` joins a `TransactionalProducer` with a consumer.
 //!
 //! # Internals
+//!
+//! [`core`] makes the decisions and does no I/O, and [`calls`] sends its requests. The feature `net` adds tokio's
+//! sockets and timers. `send` borrows a record, and copies it straight into its partition's batch.
 //!
 //! Start reading at `core/mod.rs`. The rules that keep batches in order are in `core/partition.rs`, and those of
 //! transactions in `core/producer/transaction.rs`. The crate does not know how a connection is made, or what a
@@ -90,8 +64,3 @@ pub use headwater_protocol::records::{BatchError, Codec, Compression, RecordHead
 pub use headwater_protocol::wire::DecodeError;
 #[cfg(feature = "net")]
 pub use net::*;
-
-/// The snippets for people are compiled like all others.
-#[cfg(all(doctest, feature = "net"))]
-#[doc = include_str!("../README.md")]
-struct Readme;

@@ -1,45 +1,21 @@
-//! Kafka's wire protocol without I/O: frames, every API at every version, record batches and
-//! compression.
+//! Kafka's wire protocol without I/O.
 //!
-//! Start with [`messages`]: one module for each API, generated from `proto/kafka`, with plain
-//! structs for request and response. [`wire`] holds the primitives under them, [`header`] and
-//! [`frame`] what stands around them, [`records`] what Produce and Fetch carry, and [`extension`]
-//! what only Headwater says.
+#![doc = include_str!("../README.md")]
 //!
-//! The crate must never panic on bytes from a peer, never allocate more than a stated multiple of
-//! them ([`wire::MEMORY_FACTOR`]), and never copy record bytes that it can hand on as a slice.
+//! # Main modules
 //!
-//! ```
-//! use headwater_protocol::header::{RequestHeader, encode_request};
-//! use headwater_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
-//! use headwater_protocol::wire::{Reader, Writer};
-//! use headwater_protocol::{ApiKey, Message};
+//! [`messages`] has one module for each API, with plain structs for its request and response. [`header`] and [`frame`]
+//! wrap a message, and [`wire`] has the primitive types. [`records`] has the batches that Produce and Fetch carry.
+//! [`extension`] has Headwater's additions to the protocol.
 //!
-//! let request = MetadataRequest {
-//!     topics: Some(vec![MetadataRequestTopic {
-//!         name: Some("orders".into()),
-//!         ..MetadataRequestTopic::default()
-//!     }]),
-//!     ..MetadataRequest::default()
-//! };
-//! let mut writer = Writer::new();
-//! encode_request(&mut writer, &request, 12, 7, Some("example".into()))?;
-//! let frame = writer.into_bytes()?;
-//!
-//! let mut reader = Reader::new(frame);
-//! let header = RequestHeader::decode(&mut reader)?;
-//! assert_eq!(ApiKey::from_code(header.api_key), Some(ApiKey::Metadata));
-//! assert_eq!(header.correlation_id, 7);
-//! assert_eq!(MetadataRequest::decode(&mut reader, header.api_version)?, request);
-//! reader.finish()?;
-//! # Ok::<(), Box<dyn std::error::Error>>(())
-//! ```
+//! The crate never panics on a peer's bytes, and allocates at most a fixed multiple of their size
+//! ([`wire::MEMORY_FACTOR`]). It does not copy record bytes that it can pass on as a slice.
 //!
 //! # Internals
 //!
-//! `cargo xtask codegen` generates the messages, and its output is committed. The decoder checks each count and
-//! length against the available bytes before it allocates. The crate knows no sockets or files, and not which
-//! broker leads a partition.
+//! `cargo xtask codegen` generates the messages from `proto/kafka`, and its output is committed. The decoder checks
+//! each count and length against the available bytes before it allocates. The crate does not know about sockets,
+//! files or the leaders of partitions.
 
 mod api_key;
 pub mod extension;
@@ -53,5 +29,7 @@ pub mod wire;
 #[cfg(test)]
 mod tests;
 
+/// Offsets, epochs, ids and Kafka's error codes.
+pub use headwater_types as types;
 pub use message::{Message, Refuse, Request};
 pub use messages::ApiKey;

@@ -1,35 +1,21 @@
-//! A partition's leader and follower as state machines without I/O.
+//! A partition's leader and follower as state machines.
 //!
-//! The crate decides how far a partition's records are committed, and what a follower fetches, appends and
-//! cuts. It does not know how a log is stored. Tell a [`Leader`] what happened (appends, syncs, fetches of
-//! followers, decisions of the controller), and it says when the high watermark moved. Tell a [`Follower`]
-//! what the leader answered, and it says what to do with the log. A [`Role`] is one of the two, or neither.
+#![doc = include_str!("../README.md")]
 //!
-//! ```
-//! use headwater_replication::{Durability, Leader, LeaderStart};
-//! use headwater_types::{BrokerId, EndOffset, LeaderEpoch};
+//! # Main types
 //!
-//! let me = BrokerId(1);
-//! let mut leader = Leader::new(LeaderStart {
-//!     me,
-//!     epoch: LeaderEpoch(0),
-//!     durability: Durability::Fsync,
-//!     in_sync: vec![me],
-//!     log_end: EndOffset(0),
-//!     durable_end: EndOffset(0),
-//!     high_watermark: EndOffset(0),
-//! });
-//! assert_eq!(leader.appended(EndOffset(3)), None, "nothing is on stable storage yet");
-//! assert_eq!(leader.synced(EndOffset(3)), Some(EndOffset(3)));
-//! ```
+//! - A [`Leader`] takes appends, syncs, followers' fetches and the controller's decisions. It returns the high
+//!   watermark whenever that moves.
+//! - A [`Follower`] takes the leader's answers, and returns the next [`Step`] for its log.
+//! - A [`Role`] is one of the two, or neither.
 //!
 //! # Internals
 //!
-//! Start reading at `role.rs`, then `leader.rs` and `follower.rs`. The crate does not know how replicas reach each
-//! other.
+//! Start reading at `role.rs`, then `leader.rs` and `follower.rs`. The crate does not know how a log is stored, or
+//! how replicas reach each other.
 //!
 //! - The leader also decides which replicas should be in sync.
-//! - The high watermark is the least end over all replicas that are in sync, may be, or are about to be. The
+//! - The high watermark is the lowest end of all replicas that are in sync, may be, or are about to be. The
 //!   topic's durability decides whether the written or the durable end counts.
 //! - The high watermark never moves back, and never passes the leader's log end. It stands still while fewer than
 //!   `min.insync.replicas` replicas are in sync.
@@ -42,6 +28,8 @@ mod markers;
 mod role;
 
 pub use follower::{EpochEnd, FetchAnswer, Follower, FollowerFetch, LogPosition, Step};
+/// Offsets, epochs, ids and Kafka's error codes.
+pub use headwater_types as types;
 pub use in_sync::{InSyncAnswer, InSyncLimits, InSyncTerms, InSyncWish};
 pub use leader::{
     Durability, FetchRefused, Fetched, FollowerReport, FollowerRun, Leader, LeaderStart,
