@@ -171,9 +171,7 @@ impl Authorizer {
     /// Whether the last ACLs let `sender` name another user.
     pub(super) fn may_forward(&self, sender: &Principal) -> bool {
         let rules = self.0.state.borrow().enforced_rules();
-        let permissions = Permissions::new(self.0.service, sender.clone(), rules);
-        permissions.allows(acl::Operation::ClusterAction, Resource::Cluster)
-            || permissions.allows(acl::Operation::Alter, Resource::Cluster)
+        Permissions::new(self.0.service, sender.clone(), rules).may_forward()
     }
 
     pub(super) fn no_permissions(&self, principal: &Principal) -> Permissions {

@@ -81,7 +81,7 @@ impl Guard {
         };
         let mut permissions = permissions.at(address);
         if let Some(named) = named.filter(|_| permissions.is_enforced()) {
-            if !permissions.allows(Operation::Alter, Resource::Cluster) {
+            if !permissions.may_forward() {
                 permissions.need(Operation::ClusterAction, Resource::Cluster).map_err(
                     |denial| {
                         let text =

@@ -160,6 +160,12 @@ impl Permissions {
                 && self.allows(operation, Resource::Cluster))
     }
 
+    /// Whether the caller may send a request for another user.
+    pub(super) fn may_forward(&self) -> bool {
+        self.allows(Operation::ClusterAction, Resource::Cluster)
+            || self.allows(Operation::Alter, Resource::Cluster)
+    }
+
     /// Decides, and logs a denial. The first resource of a request is the object in its audit line.
     ///
     /// # Errors
