@@ -218,6 +218,9 @@ def a_group_is_drained_and_its_members_leave_when_asked_to():
     document("topic", "create", name, "--partitions", "1")
     at("produce", name, text_in="".join(f"{number}\n" for number in range(10)))
     equal(printed("consume", name, "--group", group, "--until-end"), [str(number) for number in range(10)])
+    # Under nohup the member would inherit that SIGHUP is ignored. exec resets a caught signal to its default.
+    if signal.getsignal(signal.SIGHUP) == signal.SIG_IGN:
+        signal.signal(signal.SIGHUP, lambda *_: None)
     for asked in [signal.SIGTERM, signal.SIGHUP, signal.SIGINT]:
         at("produce", name, text_in="".join(f"{asked.name} {number}\n" for number in range(10)))
         member = subprocess.Popen([CLI, "consume", name, "--group", group, "-b", bootstrap()],

@@ -2,6 +2,10 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
+#[path = "../../cli/tests/shared/child.rs"]
+mod child;
+
+use crate::child::TimeLimited;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
@@ -34,8 +38,7 @@ fn check_in_image(folder: &Path, variables: &[(&str, &str)], more: &[&str]) -> O
         .arg("--check")
         .args(more)
         .current_dir(folder)
-        .output()
-        .unwrap()
+        .finish()
 }
 
 fn stdout(output: &Output) -> String {
@@ -136,7 +139,7 @@ fn the_unit_takes_a_file_as_the_broker_does() {
         };
         let mut program = Command::new(env!("CARGO_BIN_EXE_headwater-broker"));
         program.env_clear().args(check.iter().map(here)).current_dir(folder.path());
-        program.output().unwrap()
+        program.finish()
     };
     let shipped = run(&packaged("server.properties"));
     assert_eq!(shipped.status.code(), Some(0), "{}", stderr(&shipped));

@@ -2,13 +2,17 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
+#[path = "../../cli/tests/shared/child.rs"]
+mod child;
+
+use crate::child::{Process, RUN_TIME_MAX, TimeLimited, reset_sighup_for_children};
 use headwater_broker::testing::demand_sound_files;
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Command, Output, Stdio};
 
 /// The program with no setting from outside, logging nothing, in this folder.
 fn program(folder: &Path) -> Command {
@@ -18,7 +22,7 @@ fn program(folder: &Path) -> Command {
 }
 
 fn run(folder: &Path, arguments: &[&str]) -> Output {
-    program(folder).args(arguments).output().unwrap()
+    program(folder).args(arguments).finish()
 }
 
 fn code(output: &Output) -> i32 {
@@ -35,7 +39,7 @@ fn stderr(output: &Output) -> String {
 
 /// A program that serves, and what it said so far.
 struct Running {
-    child: Child,
+    child: Process,
     greeting: String,
 }
 
@@ -44,7 +48,7 @@ const FREE_PORTS: &[&str] =
     &["--set", "listeners=PLAINTEXT://127.0.0.1:0", "--set", "metrics.listener="];
 
 fn start(command: &mut Command) -> Running {
-    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).start();
     let mut lines = BufReader::new(child.stdout.as_mut().unwrap());
     let mut greeting = String::new();
     lines.read_line(&mut greeting).unwrap();
@@ -62,8 +66,7 @@ fn start(command: &mut Command) -> Running {
 
 impl Running {
     fn signal(&self, signal: Signal) {
-        let pid = Pid::from_raw(i32::try_from(self.child.id()).unwrap()).unwrap();
-        kill_process(pid, signal).unwrap();
+        self.child.signal(signal);
     }
 
     fn stop(mut self, signal: Signal) -> Option<i32> {
@@ -73,7 +76,7 @@ impl Running {
 
     /// Waits for the exit code. A clean stop must leave nothing for `headwater log verify` to find.
     fn wait(&mut self) -> Option<i32> {
-        let code = self.child.wait().unwrap().code();
+        let code = self.child.wait().code();
         if code == Some(0) {
             for (_, folder) in self.greeting.lines().filter_map(|line| line.split_once("stores in"))
             {
@@ -81,15 +84,6 @@ impl Running {
             }
         }
         code
-    }
-}
-
-/// A test that fails leaves no broker behind.
-impl Drop for Running {
-    fn drop(&mut self) {
-        // It has ended already where the test went well.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
     }
 }
 
@@ -224,7 +218,7 @@ fn variables_for_kafkas_images_are_read_or_named() {
     let check = |arguments: &[&str]| {
         let mut command = program(folder.path());
         command.env("KAFKA_LISTENERS", "PLAINTEXT://127.0.0.1:9192");
-        command.env("HEADWATER_LOG_LEVEL", "warn").arg("--check").args(arguments).output().unwrap()
+        command.env("HEADWATER_LOG_LEVEL", "warn").arg("--check").args(arguments).finish()
     };
     let passed_over = check(&[]);
     assert!(stdout(&passed_over).contains("127.0.0.1:9092"), "{}", stdout(&passed_over));
@@ -256,7 +250,7 @@ fn a_wrong_configuration_is_said_in_one_line() {
     }
     let strict = run(folder.path(), &["--strict", "--set", "nope=1"]);
     assert_eq!(code(&strict), 2);
-    let by_variable = program(folder.path()).env("HEADWATER_NUM_PARTITIONS", "0").output().unwrap();
+    let by_variable = program(folder.path()).env("HEADWATER_NUM_PARTITIONS", "0").finish();
     assert_eq!(code(&by_variable), 2);
     assert!(stderr(&by_variable).contains("environment variable HEADWATER_NUM_PARTITIONS"));
 }
@@ -264,7 +258,10 @@ fn a_wrong_configuration_is_said_in_one_line() {
 #[test]
 fn it_says_where_it_is_and_stops_when_asked() {
     let folder = tempfile::tempdir().unwrap();
-    for signal in [Signal::TERM, Signal::INT, Signal::HUP] {
+    reset_sighup_for_children();
+    // On other systems a server always ignores SIGHUP.
+    let hangup = cfg!(target_os = "linux").then_some(Signal::HUP);
+    for signal in [Signal::TERM, Signal::INT].into_iter().chain(hangup) {
         let running = start(program(folder.path()).args(FREE_PORTS));
         let greeting = running.greeting.clone();
         assert!(greeting.contains("listens on   PLAINTEXT://127.0.0.1:"), "{greeting}");
@@ -385,6 +382,7 @@ fn systemd_is_told() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("notify");
     let socket = std::os::unix::net::UnixDatagram::bind(&path).unwrap();
+    socket.set_read_timeout(Some(RUN_TIME_MAX)).unwrap();
     let running = start(program(folder.path()).args(FREE_PORTS).env("NOTIFY_SOCKET", &path));
     let told = || {
         let mut buffer = [0; 32];
@@ -481,7 +479,7 @@ fn a_broker_that_cannot_keep_its_metadata_says_so_and_ends() {
         // The last of them may find nobody any more.
         let _ = stream.write_all(&create_topic(name));
     }
-    assert_eq!(running.child.wait().unwrap().code(), Some(4));
+    assert_eq!(running.child.wait().code(), Some(4));
     let mut said = String::new();
     running.child.stderr.as_mut().unwrap().read_to_string(&mut said).unwrap();
     assert!(said.contains("the metadata cannot be kept"), "{said}");

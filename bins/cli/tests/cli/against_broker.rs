@@ -3,6 +3,7 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use crate::child::{RUN_TIME_MAX, TimeLimited, pause_between_polls, raise_open_files_limit};
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
 use headwater_client::core::Destination;
 use headwater_producer::{Record, TransactionalProducer};
@@ -22,6 +23,7 @@ struct Cluster {
 
 impl Cluster {
     async fn start() -> Self {
+        raise_open_files_limit();
         let broker = Broker::start(BrokerOptions::ephemeral().unwrap()).await.unwrap();
         Self { broker }
     }
@@ -30,9 +32,7 @@ impl Cluster {
         Command::new(env!("CARGO_BIN_EXE_headwater"))
             .args(arguments.split(' '))
             .env("HEADWATER_BOOTSTRAP_SERVER", self.broker.bootstrap())
-            .stdin(Stdio::null())
-            .output()
-            .unwrap()
+            .finish()
     }
 
     /// The document of a command that works.
@@ -322,9 +322,9 @@ async fn a_member_of_a_group_commits_what_was_printed_and_no_more() {
         command
     };
     let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
-    assert!(!consume(3).stdout(full).status().unwrap().success(), "nobody got a record");
-    assert_eq!(consume(2).output().unwrap().stdout, b"one\ntwo\n");
-    assert_eq!(consume(1).output().unwrap().stdout, b"three\n");
+    assert!(!consume(3).stdout(full).start().wait().success(), "nobody got a record");
+    assert_eq!(consume(2).finish().stdout, b"one\ntwo\n");
+    assert_eq!(consume(1).finish().stdout, b"three\n");
     cluster.broker.shutdown().await.unwrap();
 }
 
@@ -367,6 +367,7 @@ async fn a_health_check_asks_one_node_and_an_order_for_another_node_is_refused()
     assert_eq!(cluster.headwater(&line).status.code(), Some(1));
 
     let (mut stream, mut answer) = (std::net::TcpStream::connect(metrics).unwrap(), String::new());
+    stream.set_read_timeout(Some(RUN_TIME_MAX)).unwrap();
     stream
         .write_all(
             b"POST /compact HTTP/1.1\r\nheadwater-node: other/1\r\ncontent-length: 1\r\n\r\nt",
@@ -468,12 +469,11 @@ async fn a_view_of_groups_goes_on_until_nobody_reads_it() {
         .args(["group", "describe", "--watch=10ms", "-o", "json"])
         .env("HEADWATER_BOOTSTRAP_SERVER", cluster.broker.bootstrap())
         .stdout(Stdio::piped())
-        .spawn()
-        .unwrap();
+        .start();
     let views = serde_json::Deserializer::from_reader(watching.stdout.take().unwrap());
     let views: Vec<Value> = views.into_iter().take(3).map(Result::unwrap).collect();
     assert_eq!(views, vec![json!({ "groups": [] }); 3]);
-    assert!(watching.wait().unwrap().success(), "its reader has gone");
+    assert!(watching.wait().success(), "its reader has gone");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -497,6 +497,7 @@ async fn lag_counts_no_markers_and_no_deleted_records() {
     let row = || cluster.json("group describe g")["groups"][0]["partitions"][0].clone();
     let metric = |name: &str| {
         let mut stream = TcpStream::connect(cluster.broker.metrics_address().unwrap()).unwrap();
+        stream.set_read_timeout(Some(RUN_TIME_MAX)).unwrap();
         stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
         let page = std::io::read_to_string(stream).unwrap();
         let line = page.lines().find(|line| line.starts_with(&format!("{name}{{"))).unwrap();
@@ -507,6 +508,7 @@ async fn lag_counts_no_markers_and_no_deleted_records() {
     let began = Instant::now();
     while row()["end"] != 8 {
         assert!(began.elapsed() < Duration::from_secs(120), "{}", row());
+        pause_between_polls();
     }
     assert_eq!((&row()["lag"], &row()["lag_is_estimate"]), (&json!(2), &json!(false)));
     assert!(metric("kafka_consumergroup_lag") >= 2);

@@ -7,6 +7,7 @@ mod library;
 mod remedies;
 mod start_remedies;
 
+use crate::child::{RUN_TIME_MAX, TimeLimited, raise_open_files_limit};
 use headwater_broker::testing::TestCluster;
 use serde_json::{Value, json};
 use std::io::{Read, Write};
@@ -16,6 +17,7 @@ struct Cluster(TestCluster);
 
 impl Cluster {
     fn start(brokers: usize) -> Self {
+        raise_open_files_limit();
         Self(TestCluster::start_with(brokers, [("metrics.listener", "127.0.0.1:0")]))
     }
 
@@ -23,9 +25,7 @@ impl Cluster {
         Command::new(env!("CARGO_BIN_EXE_headwater"))
             .args(arguments.split(' '))
             .args(["-o", "json", "--timeout", "2m", "-b", &self.0.bootstrap()])
-            .stdin(Stdio::null())
-            .output()
-            .unwrap()
+            .finish()
     }
 
     #[track_caller]
@@ -62,6 +62,7 @@ impl Cluster {
     fn get(&mut self, node: usize, path: &str) -> String {
         let mut port =
             std::net::TcpStream::connect(self.0.broker(node).metrics_address().unwrap()).unwrap();
+        port.set_read_timeout(Some(RUN_TIME_MAX)).unwrap();
         port.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).unwrap();
         let mut answer = String::new();
         port.read_to_string(&mut answer).unwrap();
@@ -140,8 +141,7 @@ fn health_readiness_and_metrics_follow_a_rolling_restart() {
     cluster.stop(3);
     cluster.json("perf produce t --records 100");
     let mut describe = Command::new(env!("CARGO_BIN_EXE_headwater"));
-    let table =
-        describe.args(["cluster", "describe", "-b", &cluster.0.bootstrap()]).output().unwrap();
+    let table = describe.args(["cluster", "describe", "-b", &cluster.0.bootstrap()]).finish();
     assert!(String::from_utf8_lossy(&table.stdout).contains("and 1 fenced; --fenced"), "{table:?}");
     assert_eq!(cluster.json("cluster describe")["brokers"][2], Value::Null);
     assert_eq!(cluster.json("cluster describe --fenced")["brokers"][2]["fenced"], true);
@@ -238,9 +238,9 @@ fn a_broker_that_returns_empty_while_health_is_judged_does_not_count_as_in_sync(
     cluster.0.broker(3).kill();
     let mut health = Command::new(env!("CARGO_BIN_EXE_headwater"));
     health.args(["cluster", "health", "-b", cluster.0.broker(1).bootstrap()]);
-    let health = health.stdout(Stdio::piped()).spawn().unwrap();
+    let health = health.stdout(Stdio::piped()).start();
     cluster.0.broker(3).lose_disk();
     cluster.0.broker(3).restart();
-    let output = health.wait_with_output().unwrap();
+    let output = health.output();
     assert!(!output.status.success(), "{output:?}");
 }

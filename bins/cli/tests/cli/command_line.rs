@@ -3,6 +3,7 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used)]
 
+use crate::child::TimeLimited;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
@@ -15,7 +16,7 @@ fn headwater(arguments: &[&str]) -> Command {
 }
 
 fn run(arguments: &[&str]) -> Output {
-    headwater(arguments).output().unwrap()
+    headwater(arguments).finish()
 }
 
 fn code(output: &Output) -> i32 {
@@ -27,11 +28,12 @@ fn stderr(output: &Output) -> String {
 }
 
 /// An address where nobody listens. Nobody else gets it while the socket is there.
-fn closed_port() -> (TcpSocket, String) {
+pub(crate) fn closed_port() -> (Option<TcpSocket>, String) {
     let socket = TcpSocket::new_v4().unwrap();
     socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let address = socket.local_addr().unwrap().to_string();
-    (socket, address)
+    // macOS does not refuse a connection to a bound port, but lets it time out.
+    (cfg!(target_os = "linux").then_some(socket), address)
 }
 
 #[test]
@@ -126,8 +128,7 @@ fn nobody_listens() {
 #[test]
 fn the_bootstrap_server_may_come_from_the_environment() {
     let (_socket, address) = closed_port();
-    let output =
-        headwater(&["topic", "list"]).env("HEADWATER_BOOTSTRAP_SERVER", &address).output().unwrap();
+    let output = headwater(&["topic", "list"]).env("HEADWATER_BOOTSTRAP_SERVER", &address).finish();
     assert_eq!(code(&output), 3);
     assert!(stderr(&output).contains(&address), "{}", stderr(&output));
 }
@@ -149,9 +150,8 @@ fn a_broken_file_of_profiles_is_shown_in_lines_and_stops_only_who_needs_it() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("profiles.toml");
     std::fs::write(&path, "current = 'a'\n[profiles.a]\nserver = 'x'\n").unwrap();
-    let with_it = |arguments: &[&str]| {
-        headwater(arguments).env("HEADWATER_PROFILES", &path).output().unwrap()
-    };
+    let with_it =
+        |arguments: &[&str]| headwater(arguments).env("HEADWATER_PROFILES", &path).finish();
     let output = with_it(&["topic", "list"]);
     let text = stderr(&output);
     assert_eq!(code(&output), 1, "{text}");
@@ -182,7 +182,8 @@ fn a_web_server_is_no_broker() {
         stream
     });
     let output = run(&["topic", "list", "-b", &address]);
-    server.join().unwrap();
     assert_eq!(code(&output), 1, "{}", stderr(&output));
     assert!(stderr(&output).contains("PLAINTEXT listener"), "{}", stderr(&output));
+    // After the checks, because the thread ends only if the program has connected.
+    server.join().unwrap();
 }

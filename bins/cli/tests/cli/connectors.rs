@@ -3,6 +3,7 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used)]
 
+use crate::child::{TimeLimited, pause_between_polls};
 use headwater_connect::{Properties, Worker, WorkerConfig};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -41,8 +42,7 @@ async fn a_connector_lives_from_its_file_to_its_deletion() {
             .current_dir(folder.path())
             .env("HEADWATER_CONNECT", worker.url().replace("//", "//ann:p%40ss@"))
             .env("HEADWATER_PROFILES", "profiles.toml")
-            .output()
-            .unwrap();
+            .finish();
         let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         (output.status.code().unwrap(), said.split_whitespace().collect::<Vec<_>>().join(" "))
     };
@@ -79,6 +79,7 @@ async fn a_connector_lives_from_its_file_to_its_deletion() {
                 break;
             }
             assert!(line.starts_with('~') && began.elapsed() < PATIENCE, "{line}: {said:?}");
+            pause_between_polls();
         }
     }
     worker.shutdown().await;

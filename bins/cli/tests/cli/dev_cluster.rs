@@ -3,11 +3,12 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use crate::child::{Process, TimeLimited, pause_between_polls};
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt as _;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 
 /// Above the ports of the gate's foreign clients, which run at the same time, and below those that the system gives to
@@ -36,7 +37,7 @@ fn headwater(arguments: &str) -> Command {
 }
 
 struct Cluster {
-    process: Child,
+    process: Process,
     address: String,
     pids: Vec<Pid>,
 }
@@ -45,7 +46,7 @@ impl Cluster {
     /// Starts one and reads where its brokers are.
     fn start(folder: &str) -> Self {
         let start = format!("dev cluster --port {} --folder {folder}", free_port());
-        let mut process = headwater(&start).spawn().unwrap();
+        let mut process = headwater(&start).start();
         let mut lines = BufReader::new(process.stdout.take().unwrap()).lines().map(Result::unwrap);
         let table: Vec<String> = lines.by_ref().take_while(|line| !line.is_empty()).collect();
         let pid = |row: &String| {
@@ -62,27 +63,28 @@ impl Cluster {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
         let mut command = headwater(&format!("dev cluster --port {port} --folder {folder}"));
-        let mut process = command.stdout(writer).spawn().unwrap();
+        let mut process = command.stdout(writer).start();
         let address = format!("127.0.0.1:{port}");
         let mut list = headwater(&format!("topic list -b {address}"));
-        while !list.stderr(Stdio::null()).status().unwrap().success() {
-            assert_eq!(process.try_wait().unwrap(), None, "the cluster has ended");
+        while !list.stderr(Stdio::null()).start().wait().success() {
+            assert!(process.is_running(), "the cluster has ended");
+            pause_between_polls();
         }
         Self { process, address, pids: Vec::new() }
     }
 
     fn run(&self, arguments: &str, input: &str) -> String {
         let mut command = headwater(arguments);
-        let mut child = command.env("HEADWATER_BOOTSTRAP_SERVER", &self.address).spawn().unwrap();
+        let mut child = command.env("HEADWATER_BOOTSTRAP_SERVER", &self.address).start();
         child.stdin.take().unwrap().write_all(input.as_bytes()).unwrap();
-        let output = child.wait_with_output().unwrap();
+        let output = child.output();
         assert!(output.status.success(), "{arguments}");
         String::from_utf8(output.stdout).unwrap()
     }
 
     fn stop(mut self) {
-        kill_process(Pid::from_child(&self.process), Signal::INT).unwrap();
-        assert!(self.process.wait().unwrap().success());
+        self.process.signal(Signal::INT);
+        assert!(self.process.wait().success());
         // The command has waited for each of them.
         assert!(self.pids.iter().all(|pid| test_kill_process(*pid).is_err()));
     }
@@ -91,9 +93,9 @@ impl Cluster {
 impl Drop for Cluster {
     /// A failed test must leave no broker behind.
     fn drop(&mut self) {
-        if let Ok(None) = self.process.try_wait() {
-            let _ = kill_process(Pid::from_child(&self.process), Signal::INT);
-            let _ = self.process.wait();
+        if self.process.is_running() {
+            self.process.signal(Signal::INT);
+            self.process.wait();
         }
     }
 }
@@ -110,6 +112,23 @@ fn a_cluster_survives_a_killed_broker_and_a_restart() {
     cluster.stop();
     let cluster = Cluster::start(folder);
     assert_eq!(cluster.run("consume t --until-end", ""), "one\ntwo\n");
+    cluster.stop();
+}
+
+#[test]
+fn a_group_and_a_transactional_producer_continue_after_the_leader_is_killed() {
+    let folder = tempfile::tempdir().unwrap();
+    let small = "--set offsets.topic.num.partitions=1 --set transaction.state.log.num.partitions=1";
+    let cluster = Cluster::start(&format!("{} {small}", folder.path().display()));
+    let produce = "produce t --transactional-id a --timeout 5m";
+    let consume = "consume t --group g --read-committed --timeout 5m --count";
+    cluster.run("topic create t --assignment 1:2:3", "");
+    cluster.run(produce, "one\ntwo\n");
+    assert_eq!(cluster.run(&format!("{consume} 1"), ""), "one\n");
+    cluster.run("cluster health --before-stop 1 --wait --timeout 5m", "");
+    kill_process(cluster.pids[0], Signal::KILL).unwrap();
+    cluster.run(produce, "three\n");
+    assert_eq!(cluster.run(&format!("{consume} 2"), ""), "two\nthree\n");
     cluster.stop();
 }
 
@@ -140,10 +159,8 @@ fn a_secure_cluster_admits_only_its_users() {
     let secure = format!("{folder} --secure --timeout 10m");
     let cluster = Cluster::start(&secure);
     let said = |line: &str| {
-        let output = headwater(line)
-            .env("HEADWATER_PROFILES", format!("{folder}/profiles"))
-            .output()
-            .unwrap();
+        let output =
+            headwater(line).env("HEADWATER_PROFILES", format!("{folder}/profiles")).finish();
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
     // Changes reach the brokers at different times.

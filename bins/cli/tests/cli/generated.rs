@@ -3,6 +3,8 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use crate::child::{RUN_TIME_MAX, TimeLimited, pause_between_polls};
+use crate::command_line::closed_port;
 use crate::process::run_with_input;
 use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
@@ -12,7 +14,6 @@ use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
-use tokio::net::TcpSocket;
 
 /// Only a failing test waits for this long.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -24,8 +25,7 @@ fn headwater(arguments: &[&str], profiles: &Path) -> Output {
         .env_remove("HEADWATER_BOOTSTRAP_SERVER")
         .env_remove("HEADWATER_PROFILE")
         .env("HEADWATER_PROFILES", profiles)
-        .output()
-        .unwrap()
+        .finish()
 }
 
 fn printed(arguments: &[&str], profiles: &Path) -> String {
@@ -58,6 +58,7 @@ pub(crate) fn is_of_share_groups(metric: &str) -> bool {
 
 pub(crate) fn served(address: SocketAddr) -> String {
     let mut stream = TcpStream::connect(address).unwrap();
+    stream.set_read_timeout(Some(RUN_TIME_MAX)).unwrap();
     stream.write_all(b"GET /metrics HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").unwrap();
     let mut page = String::new();
     stream.read_to_string(&mut page).unwrap();
@@ -100,6 +101,7 @@ async fn dashboard_and_alerts_ask_for_nothing_that_no_broker_has() {
             break page;
         }
         assert!(began.elapsed() < Duration::from_secs(60), "{page}");
+        pause_between_polls();
     };
     let there = served_names(&page);
 
@@ -180,8 +182,7 @@ fn completed(words: &[&str], address: &str, profiles: &Path) -> Vec<String> {
         .env("HEADWATER_COMPLETE", "fish")
         .env("HEADWATER_BOOTSTRAP_SERVER", address)
         .env("HEADWATER_PROFILES", profiles)
-        .output()
-        .unwrap();
+        .finish();
     let text = String::from_utf8(output.stdout).unwrap();
     text.lines().filter_map(|line| Some(line.split('\t').next()?.to_owned())).collect()
 }
@@ -246,13 +247,8 @@ fn a_profile_says_where_the_cluster_is() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("profiles.toml");
     // Nobody listens there: the message says whom a command has asked.
-    let sockets = [(); 3].map(|()| {
-        let socket = TcpSocket::new_v4().unwrap();
-        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        socket
-    });
-    let [first, second, third] =
-        sockets.each_ref().map(|socket| socket.local_addr().unwrap().to_string());
+    let ports = [(); 3].map(|()| closed_port());
+    let [first, second, third] = ports.each_ref().map(|(_, address)| address.clone());
     let asks = |arguments: &[&str]| {
         let output = headwater(&[arguments, &["topic", "list"]].concat(), &file);
         String::from_utf8(output.stderr).unwrap()
@@ -288,6 +284,6 @@ fn bash_completes_with_a_program_whose_path_needs_quotes() {
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_headwater"), &program).unwrap();
     let script = r#"eval "$("$0" completions bash)"; COMP_WORDS=(headwater topi) COMP_CWORD=1
         _clap_complete_headwater headwater topi; echo "${COMPREPLY[@]}""#;
-    let output = std::process::Command::new("bash").args(["-c", script]).arg(program).output();
-    assert_eq!(output.unwrap().stdout, b"topic\n");
+    let output = std::process::Command::new("bash").args(["-c", script]).arg(program).finish();
+    assert_eq!(output.stdout, b"topic\n");
 }

@@ -3,6 +3,7 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use crate::child::TimeLimited;
 use headwater_log::{DiskOptions, Log, LogIdentity, OpenKind, RealDisk};
 use headwater_protocol::records::{
     BatchBuilder, BatchOptions, Codec, NewRecord, ProducerStamp, RecordHeader,
@@ -22,8 +23,7 @@ fn dump(arguments: &[&str], path: &Path) -> Output {
         .args(["log", "dump"])
         .args(arguments)
         .arg(path)
-        .output()
-        .unwrap()
+        .finish()
 }
 
 fn text(output: &Output) -> String {
@@ -253,8 +253,7 @@ fn what_is_not_there_fails_and_the_rest_is_shown() {
     let output = Command::new(env!("CARGO_BIN_EXE_headwater"))
         .args(["log", "dump"])
         .args([&folder.path().join("absent.log"), empty.path(), &file])
-        .output()
-        .unwrap();
+        .finish();
     assert_eq!(output.status.code(), Some(1));
     assert!(text(&output).contains("offsets 10..11"));
     assert!(stderr(&output).contains("absent.log"), "{}", stderr(&output));
@@ -266,8 +265,7 @@ fn many_failures_are_counted_rather_than_told() {
     let output = Command::new(env!("CARGO_BIN_EXE_headwater"))
         .args(["log", "dump"])
         .args((0..30).map(|number| format!("/no/such/folder/{number}.log")))
-        .output()
-        .unwrap();
+        .finish();
     assert_eq!(output.status.code(), Some(1));
     let errors = stderr(&output);
     assert_eq!(errors.lines().count(), 21, "{errors}");
@@ -284,11 +282,10 @@ fn a_reader_that_goes_away_ends_it_quietly() {
             .arg(folder.path())
             .stdout(Stdio::piped())
             .stderr(Stdio::piped())
-            .spawn()
-            .unwrap();
+            .start();
         // More than a pipe holds is never read.
         drop(child.stdout.take());
-        let output = child.wait_with_output().unwrap();
+        let output = child.output();
         assert_eq!(output.status.code(), Some(0), "{format}");
         assert_eq!(stderr(&output), "", "{format}");
     }
@@ -306,8 +303,7 @@ fn the_command_in_the_warning_about_a_cut_shows_the_records() {
     let log = Log::open(disk, &folder, identity, Arc::default(), 0, OpenKind::UNKNOWN).unwrap();
     let command = log.keep_aside(Offset(14), 0).unwrap().dump_command();
     let programs = Path::new(env!("CARGO_BIN_EXE_headwater")).parent().unwrap();
-    let output =
-        Command::new("/bin/sh").args(["-c", &command]).env("PATH", programs).output().unwrap();
+    let output = Command::new("/bin/sh").args(["-c", &command]).env("PATH", programs).finish();
     assert_eq!(output.status.code(), Some(0), "{}", stderr(&output));
     assert_eq!(text(&output).matches(r#"value "v""#).count(), 3);
 }

@@ -4,6 +4,7 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use crate::child::TimeLimited;
 use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions, ServerConfig};
 use headwater_log::{
@@ -14,19 +15,14 @@ use headwater_types::{LeaderEpoch, PartitionIndex, ProducerEpoch, ProducerId, To
 use serde_json::{Value, json};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::sync::Arc;
 use tempfile::TempDir;
 
 const NOW_MS: i64 = 1_700_000_000_000;
 
 fn headwater(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_headwater"))
-        .arg("log")
-        .args(arguments)
-        .stdin(Stdio::null())
-        .output()
-        .unwrap()
+    Command::new(env!("CARGO_BIN_EXE_headwater")).arg("log").args(arguments).finish()
 }
 
 /// Exit code, document and standard error.
@@ -103,8 +99,7 @@ fn describe(broker: &Broker, topic: &str) -> Value {
     let output = Command::new(env!("CARGO_BIN_EXE_headwater"))
         .args(["topic", "describe", topic, "--offsets", "-o", "json"])
         .env("HEADWATER_BOOTSTRAP_SERVER", broker.bootstrap())
-        .output()
-        .unwrap();
+        .finish();
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
@@ -358,8 +353,7 @@ fn command_at(bootstrap: &str, arguments: &str) {
         .args(arguments.split(' '))
         .env("HEADWATER_BOOTSTRAP_SERVER", bootstrap)
         .stdin(fs::File::open(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")).unwrap())
-        .output()
-        .unwrap();
+        .finish();
     assert!(output.status.success(), "{arguments}: {output:?}");
 }
 
@@ -520,8 +514,7 @@ async fn open_transactions_are_aborted_or_the_topic_is_refused() {
     let output = Command::new(env!("CARGO_BIN_EXE_headwater"))
         .args(["consume", "orders", "--until-end", "--read-committed", "-f", "%o\\n"])
         .env("HEADWATER_BOOTSTRAP_SERVER", broker.bootstrap())
-        .output()
-        .unwrap();
+        .finish();
     let read = String::from_utf8(output.stdout).unwrap();
     assert_eq!(read.lines().count(), 20, "{read}");
     broker.shutdown().await.unwrap();
@@ -651,7 +644,7 @@ async fn a_single_node_gives_up_damaged_metadata_only_by_a_quorum_recovery() {
     let recover_quorum = |more: &[&str]| -> Value {
         let mut command = Command::new(env!("CARGO_BIN_EXE_headwater"));
         command.args(["quorum", "recover", path(&data), "-o", "json"]).args(more);
-        let output = command.stdin(Stdio::null()).output().unwrap();
+        let output = command.finish();
         assert!(output.status.success(), "{output:?}");
         serde_json::from_slice(&output.stdout).unwrap()
     };

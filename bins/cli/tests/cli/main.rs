@@ -3,6 +3,8 @@
 mod admin_client;
 mod against_broker;
 mod against_cluster;
+#[path = "../shared/child.rs"]
+mod child;
 mod command_line;
 mod connectors;
 mod dev_cluster;

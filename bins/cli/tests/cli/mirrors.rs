@@ -3,9 +3,10 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use crate::child::{TimeLimited, pause_between_polls};
 use headwater_broker::{Broker, BrokerOptions};
 use serde_json::Value;
-use std::process::{Command, Output, Stdio};
+use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -18,9 +19,7 @@ fn run(broker: &Broker, arguments: &str) -> Output {
     Command::new(env!("CARGO_BIN_EXE_headwater"))
         .args(arguments.split(' '))
         .env("HEADWATER_BOOTSTRAP_SERVER", broker.bootstrap())
-        .stdin(Stdio::null())
-        .output()
-        .unwrap()
+        .finish()
 }
 
 fn printed(broker: &Broker, arguments: &str) -> String {
@@ -62,6 +61,7 @@ async fn a_mirror_from_the_dry_run_to_its_deletion() {
             break;
         }
         assert!(began.elapsed() < PATIENCE, "{now}");
+        pause_between_polls();
     }
     printed(&target, "mirror alter old --config groups.exclude=test-.*");
     assert!(printed(&target, "mirror describe old --partitions").contains("test-.*"));
@@ -97,6 +97,7 @@ fn until_printed(broker: &Broker, arguments: &str, text: &str) -> String {
             return now;
         }
         assert!(began.elapsed() < PATIENCE, "{arguments} has not printed {text:?}: {now}");
+        pause_between_polls();
     }
 }
 

@@ -3,6 +3,7 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use crate::child::{TimeLimited, raise_open_files_limit};
 use crate::process::run_with_input;
 use headwater_broker::{Broker, BrokerOptions};
 use serde_json::{Value, json};
@@ -31,6 +32,7 @@ fn dumped(broker: &Broker, partition: &str) -> Vec<Value> {
 }
 
 async fn broker() -> Broker {
+    raise_open_files_limit();
     Broker::start(BrokerOptions::ephemeral().unwrap()).await.unwrap()
 }
 
@@ -120,8 +122,7 @@ async fn a_compacted_topic_is_measured_with_keys() {
     let output = Command::new(env!("CARGO_BIN_EXE_headwater"))
         .args(arguments)
         .env("HEADWATER_BOOTSTRAP_SERVER", broker.bootstrap())
-        .output()
-        .unwrap();
+        .finish();
     let text = String::from_utf8(output.stdout).unwrap();
     let keys: std::collections::BTreeSet<&str> = text.lines().collect();
     assert_eq!(keys.len(), 7, "{keys:?}");

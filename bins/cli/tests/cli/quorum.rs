@@ -3,6 +3,7 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+use crate::child::TimeLimited;
 use headwater_broker::testing::TestCluster;
 use serde_json::{Value, json};
 use std::fs;
@@ -16,8 +17,7 @@ fn headwater(cluster: &TestCluster, words: &[&str]) -> Result<Value, String> {
         .args(words)
         .args(["-o", "json", "-b", &cluster.bootstrap()])
         .env_remove("HEADWATER_PROFILE")
-        .output()
-        .unwrap();
+        .finish();
     match output.status.success() {
         true => Ok(serde_json::from_slice(&output.stdout).unwrap()),
         false => Err(String::from_utf8(output.stderr).unwrap()),
@@ -66,8 +66,7 @@ fn expect(cluster: &TestCluster, code: i32, line: &str, input: Stdio) -> (String
         .args(["-b", &cluster.bootstrap()])
         .env_remove("HEADWATER_PROFILE")
         .stdin(input)
-        .output()
-        .unwrap();
+        .finish();
     let [out, errors] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
     assert_eq!(output.status.code(), Some(code), "{line}: {out}{errors}");
     (out, errors)

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
+use crate::command_line::closed_port;
 use crate::generated::{is_of_services, metrics, served_names};
 use crate::process::run_with_input;
 use headwater_broker::testing::{TestBroker, TestSecurity};
@@ -206,14 +207,11 @@ async fn one_profile_operates_and_judges_all_services() {
     desk.await_health("", 1, &[failed, stopped]).await;
     desk.ok("connector delete out", "");
 
-    // Nobody listens there.
-    let socket = tokio::net::TcpSocket::new_v4().unwrap();
-    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let (_socket, closed) = closed_port();
     let source = format!(
         "name=in\nconnector.class=FileStreamSource\ntopic=c\nfile={directory}/sink\n\
         value.converter=io.confluent.connect.avro.AvroConverter\nvalue.converter.max.retries=0\n\
-        value.converter.schema.registry.url=http://{}",
-        socket.local_addr().unwrap()
+        value.converter.schema.registry.url=http://{closed}"
     );
     std::fs::write(desk.directory.path().join("source"), source).unwrap();
     desk.ok("connector create source", "");
@@ -223,7 +221,7 @@ async fn one_profile_operates_and_judges_all_services() {
     registry.shutdown().await;
     let down = ["service_down [registry (group schema-registry)]", stopped];
     desk.await_health("", 1, &down).await;
-    let probe = format!("--service {}", socket.local_addr().unwrap());
+    let probe = format!("--service {closed}");
     desk.await_health(&probe, 1, &[down[0], stopped, "service_not_ready"]).await;
     worker.shutdown().await;
     sql.shutdown().await;

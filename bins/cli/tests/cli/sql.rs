@@ -3,6 +3,8 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used)]
 
+use crate::child::TimeLimited;
+use crate::command_line::closed_port;
 use headwater_sql::{SqlConfig, SqlServer};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
@@ -24,7 +26,7 @@ fn shell(url: &str, folder: &Path) -> Command {
 
 /// The exit code, and all output with single spaces.
 fn run(command: &mut Command) -> (i32, String) {
-    let output = command.output().unwrap();
+    let output = command.finish();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     (output.status.code().unwrap(), said.split_whitespace().collect::<Vec<_>>().join(" "))
 }
@@ -72,12 +74,10 @@ async fn scripts_and_queries_reach_the_server() {
     // The rows of a query without an end show while it runs.
     let endless = "SET 'auto.offset.reset' = 'earliest'; SELECT * FROM trips EMIT CHANGES";
     let mut command = shell(&url, folder.path());
-    let mut query =
-        command.args(["-o", "json", "-e", endless]).stdout(Stdio::piped()).spawn().unwrap();
+    let mut query = command.args(["-o", "json", "-e", endless]).stdout(Stdio::piped()).start();
     let lines = BufReader::new(query.stdout.as_mut().unwrap()).lines();
     let rows: Vec<String> = lines.take(2).map(Result::unwrap).collect();
-    query.kill().unwrap();
-    query.wait().unwrap();
+    drop(query);
     assert_eq!(rows, [r#"{"CAB":"a","FARE":1.50}"#, r#"{"CAB":"b\u001Bc","FARE":20.00}"#]);
 
     // A record that looks like an error is shown, and the end of the server is an error.
@@ -88,11 +88,11 @@ async fn scripts_and_queries_reach_the_server() {
         .args(["-e", "PRINT rides FROM BEGINNING"])
         .stdout(Stdio::piped())
         .stderr(Stdio::piped());
-    let mut print = command.spawn().unwrap();
+    let mut print = command.start();
     let mut lines = BufReader::new(print.stdout.take().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap() == forged));
     server.shutdown().await;
-    let ended = print.wait_with_output().unwrap();
+    let ended = print.output();
     let said = String::from_utf8(ended.stderr).unwrap();
     assert!(ended.status.code() == Some(1) && said.contains("the server stops"), "{said}");
 }
@@ -101,10 +101,8 @@ async fn scripts_and_queries_reach_the_server() {
 fn failures_without_a_server_have_their_exit_codes() {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("loop.sql"), "RUN SCRIPT 'loop.sql';").unwrap();
-    // Nobody listens there.
-    let socket = tokio::net::TcpSocket::new_v4().unwrap();
-    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
-    let url = format!("ann:hunter2@{}", socket.local_addr().unwrap());
+    let (_socket, closed) = closed_port();
+    let url = format!("ann:hunter2@{closed}");
     for (arguments, code, part) in [
         (["-e", "LIST TYPES"], 3, "no answer from http://127.0.0.1:"),
         (["-e", "LIST TYPES; SET 'a"], 1, "line 1, column 17: Expected a closing '"),

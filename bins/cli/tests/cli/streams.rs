@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
+use crate::child::TimeLimited;
 use headwater_broker::testing::TestBroker;
 use headwater_client::{Client, ClientConfig, Destination, parse_bootstrap};
 use headwater_protocol::messages::streams_group_heartbeat::{
@@ -13,11 +14,8 @@ use std::time::Duration;
 
 fn report(broker: &TestBroker, line: &str, code: i32) -> Value {
     let mut command = Command::new(env!("CARGO_BIN_EXE_headwater"));
-    let output = command
-        .args(line.split(' '))
-        .args(["-b", broker.bootstrap(), "-o", "json"])
-        .output()
-        .unwrap();
+    let output =
+        command.args(line.split(' ')).args(["-b", broker.bootstrap(), "-o", "json"]).finish();
     assert_eq!(
         output.status.code(),
         Some(code),

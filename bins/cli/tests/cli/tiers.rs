@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "tests")]
 
+use crate::child::pause_between_polls;
 use crate::process::run_with_input;
 use headwater_broker::testing::TestBroker;
 use serde_json::Value;
@@ -44,6 +45,7 @@ fn until(broker: &TestBroker, line: &str, holds: impl Fn(&str) -> bool) -> Strin
             return text;
         }
         assert!(began.elapsed() < PATIENCE, "{line}: {text}");
+        pause_between_polls();
     }
 }
 

@@ -1,5 +1,6 @@
 //! The worker of Kafka Connect, alone and with the other parts.
 
+use crate::child::pause_between_polls;
 use crate::support::*;
 use std::time::Instant;
 use tempfile::TempDir;
@@ -23,6 +24,7 @@ fn await_copy(worker: &str, folder: &TempDir, expected: &str) {
     while !copy().is_ok_and(|text| text == expected) {
         let (_, status) = ask(worker, "GET /connectors?expand=status", "", "");
         assert!(began.elapsed() < PATIENCE && !status.contains("FAILED"), "{:?} {status}", copy());
+        pause_between_polls();
     }
 }
 

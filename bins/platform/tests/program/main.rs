@@ -6,6 +6,8 @@
 
 mod alerts;
 mod backup;
+#[path = "../../../cli/tests/shared/child.rs"]
+mod child;
 mod connect;
 mod demo;
 #[cfg(target_os = "linux")]

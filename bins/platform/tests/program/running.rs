@@ -1,5 +1,6 @@
 //! The start, the restart and the stop of the parts.
 
+use crate::child::pause_between_polls;
 use crate::support::*;
 use headwater_broker::testing::TestCluster;
 use std::io::{self, Read, Write};
@@ -80,6 +81,7 @@ fn a_failed_broker_restarts_on_its_port_while_the_registry_serves() {
     let began = Instant::now();
     while register() != 200 {
         assert!(began.elapsed() < PATIENCE, "the registry takes no schema");
+        pause_between_polls();
     }
     assert_eq!(all.stop().0, 0);
 }
@@ -167,7 +169,10 @@ fn a_signal_ends_a_start_that_waits_for_kafka() {
     let (folder, silent) = (TempDir::new().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
     let line = format!("registry --listen 0 --bootstrap-server {}", silent.local_addr().unwrap());
     let registry = Running::start(&mut program(&folder, &line));
-    let _connection = silent.accept().unwrap();
+    let (sender, accepted) = std::sync::mpsc::channel();
+    let listener = silent.try_clone().unwrap();
+    std::thread::spawn(move || sender.send(listener.accept().unwrap()));
+    let _connection = accepted.recv_timeout(PATIENCE).expect("the registry has not connected");
     let (code, said) = registry.stop();
     assert!(code == 0 && !said.contains("listens on"), "{said}");
 }

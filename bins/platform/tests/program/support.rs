@@ -1,9 +1,10 @@
 //! Starts the program, reads its output, and sends it requests.
 
-use rustix::process::{Pid, Signal, kill_process};
+use crate::child::{Process, TimeLimited};
+use rustix::process::Signal;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -37,13 +38,13 @@ pub fn program(folder: &TempDir, line: &str) -> Command {
 
 /// The exit code, and both outputs with single blanks.
 pub fn finish(command: &mut Command) -> (i32, String) {
-    let output = command.output().unwrap();
+    let output = command.finish();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     (output.status.code().unwrap(), text.split_whitespace().collect::<Vec<_>>().join(" "))
 }
 
 pub struct Running {
-    child: Child,
+    child: Process,
     /// The lines of both outputs.
     lines: Receiver<String>,
     seen: Vec<String>,
@@ -51,7 +52,7 @@ pub struct Running {
 
 impl Running {
     pub fn start(command: &mut Command) -> Running {
-        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).start();
         let (sender, lines) = channel();
         let outputs: [Box<dyn Read + Send>; 2] =
             [Box::new(child.stdout.take().unwrap()), Box::new(child.stderr.take().unwrap())];
@@ -106,16 +107,9 @@ impl Running {
 
     /// Sends SIGTERM. Gives the exit code and all output.
     pub fn stop(mut self) -> (i32, String) {
-        kill_process(Pid::from_child(&self.child), Signal::TERM).unwrap();
+        self.child.signal(Signal::TERM);
         self.seen.extend(std::iter::from_fn(|| self.lines.recv_timeout(PATIENCE).ok()));
-        (self.child.wait().unwrap().code().unwrap(), self.seen.join("\n"))
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        (self.child.wait().code().unwrap(), self.seen.join("\n"))
     }
 }
 

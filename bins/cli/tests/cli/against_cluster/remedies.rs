@@ -1,6 +1,7 @@
 //! Each test brings a cluster into trouble, and runs the commands that the messages quote, as they stand.
 
 use super::{Cluster, kinds};
+use crate::child::{TimeLimited, pause_between_polls};
 use headwater_broker::testing::{TestBroker, TestCluster};
 use serde_json::{Value, json};
 use std::process::Command;
@@ -21,6 +22,7 @@ impl Cluster {
                 return found.clone();
             }
             assert!(began.elapsed() < WAIT_MAX, "no {kind}: {output:?}");
+            pause_between_polls();
         }
     }
 
@@ -64,8 +66,7 @@ fn separate_clusters_do_not_pass_for_one() {
         "partition elect --unclean --execute",
     ] {
         let mut command = Command::new(env!("CARGO_BIN_EXE_headwater"));
-        let output =
-            command.args(line.split(' ')).args(["-b", &servers.join(",")]).output().unwrap();
+        let output = command.args(line.split(' ')).args(["-b", &servers.join(",")]).finish();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         assert!(output.status.code() == Some(1) && text.contains("different clusters"), "{text}");
         assert!(servers.iter().all(|server| text.contains(server)), "{text}");

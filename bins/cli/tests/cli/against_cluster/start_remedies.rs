@@ -1,6 +1,7 @@
 //! Runs the commands that a start or its check advises, as they are printed.
 
 use super::Cluster;
+use crate::child::TimeLimited;
 use headwater_broker::testing::TestCluster;
 use headwater_broker::{Broker, ServerConfig, StartCheck, check_start};
 use std::path::Path;
@@ -13,8 +14,7 @@ fn follow(message: &str, bootstrap: &str) {
         .args(["-c", message.split('`').nth(1).unwrap()])
         .env("PATH", Path::new(env!("CARGO_BIN_EXE_headwater")).parent().unwrap())
         .env("HEADWATER_BOOTSTRAP_SERVER", bootstrap)
-        .output()
-        .unwrap();
+        .finish();
     assert!(output.status.success(), "{message}: {output:?}");
 }
 

@@ -1,5 +1,6 @@
 //! Three nodes on this machine, set up by the blocks of `docs/operating/production.md`. Each host becomes a loopback address.
 
+use crate::child::TimeLimited;
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -139,7 +140,7 @@ impl Site {
 
     /// The standard output of a script, or all output if it fails.
     pub fn try_run(&self, script: &str) -> Result<String, String> {
-        let output = self.shell(script).output().unwrap();
+        let output = self.shell(script).finish();
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         match output.status.success() {
             true => Ok(said),
@@ -166,7 +167,7 @@ impl Site {
             let kind = if path.starts_with("8082/") { "vnd.kafka.avro.v2+json" } else { "json" };
             curl.args(["-H", &format!("Content-Type: application/{kind}"), "--data-raw", body]);
         }
-        let output = curl.arg(format!("https://{}:{path}", host(node))).output().unwrap();
+        let output = curl.arg(format!("https://{}:{path}", host(node))).finish();
         let mut text = String::from_utf8(output.stdout).unwrap();
         (text.split_off(text.len() - 3).parse().unwrap(), text)
     }
