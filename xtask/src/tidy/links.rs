@@ -60,7 +60,8 @@ fn links(page: &str, text: &str) -> Vec<String> {
     targets
 }
 
-fn resolved(page: &str, link: &str) -> String {
+/// The target of a relative link, from the workspace's root.
+pub fn resolved(page: &str, link: &str) -> String {
     if link.starts_with('#') {
         return format!("{page}{link}");
     }

@@ -1,10 +1,12 @@
 //! What a package says of itself: complete for a registry, and under the house's lints.
 
 use super::Finding;
+use super::links::Files;
 use super::packages::Package;
+use super::targets::doctest_lines;
 
 /// Findings about one package of ours.
-pub fn check(package: &Package) -> Vec<Finding> {
+pub fn check(package: &Package, files: &Files) -> Vec<Finding> {
     let place = format!("{}/Cargo.toml", package.folder);
     let mut missing = Vec::new();
     if package.description.as_deref().is_none_or(|text| text.trim().is_empty()) {
@@ -16,10 +18,17 @@ pub fn check(package: &Package) -> Vec<Finding> {
     if !package.manifest.replace(' ', "").contains("[lints]\nworkspace=true") {
         missing.push("`[lints] workspace = true`");
     }
-    if package.published && package.library && !package.crate_docs.contains("//! ```") {
+    if package.published && package.library && !has_example(package, files) {
         missing.push("an example in the crate's own documentation (lib.rs)");
     }
     missing.into_iter().map(|what| Finding::new(&place, format!("missing {what}"))).collect()
+}
+
+/// Whether the crate's front page has a doctest, perhaps in an included README.
+fn has_example(package: &Package, files: &Files) -> bool {
+    let lines = package.crate_docs.split_inclusive('\n');
+    let front: String = lines.filter(|it| it.starts_with("//!") || it.starts_with("#![")).collect();
+    !doctest_lines(&format!("{}/src/lib.rs", package.folder), &front, files).is_empty()
 }
 
 #[cfg(test)]
@@ -29,7 +38,7 @@ mod tests {
 
     #[test]
     fn a_complete_package_passes() {
-        assert_eq!(check(&sample_package("headwater-log", "crates/log")), []);
+        assert_eq!(check(&sample_package("headwater-log", "crates/log"), &Files::new()), []);
     }
 
     #[test]
@@ -39,7 +48,7 @@ mod tests {
         package.license = None;
         package.manifest.clear();
         package.crate_docs = "//! Something.\n".to_owned();
-        assert_eq!(check(&package).len(), 4);
+        assert_eq!(check(&package, &Files::new()).len(), 4);
     }
 
     #[test]
@@ -47,7 +56,7 @@ mod tests {
         let mut package = sample_package("xtask", "xtask");
         package.published = false;
         package.crate_docs.clear();
-        assert_eq!(check(&package), []);
+        assert_eq!(check(&package, &Files::new()), []);
     }
 
     /// Any release may change their hidden items, so no other version may fit.

@@ -9,8 +9,10 @@ mod layering;
 mod links;
 mod manifest;
 pub mod packages;
+mod publishing;
 mod source;
 mod supply;
+mod targets;
 
 use crate::commands;
 use anyhow::{Context, Result, bail};
@@ -42,10 +44,6 @@ pub fn run() -> Result<()> {
     let root = commands::root()?;
     let own = packages::own(&commands::metadata(false)?, &root)?;
     let mut findings = Vec::new();
-    for package in &own {
-        findings.extend(layering::check(package));
-        findings.extend(manifest::check(package));
-    }
     for path in listed(&root, "*/Cargo.toml")? {
         if !own.iter().any(|package| path.parent() == Some(Path::new(&package.folder))) {
             let message = "nothing builds this package: add it to the workspace's members";
@@ -63,7 +61,15 @@ pub fn run() -> Result<()> {
         let text = std::fs::read_to_string(root.join(&path)).unwrap_or_default();
         (path.to_string_lossy().into_owned(), text)
     };
-    let texts: links::Files = listed(&root, "*")?.into_iter().map(with_text).collect();
+    let mut texts: links::Files = listed(&root, "*")?.into_iter().map(with_text).collect();
+    for package in &own {
+        findings.extend(layering::check(package));
+        findings.extend(manifest::check(package, &texts));
+        findings.extend(publishing::check(package, &own, &texts));
+        findings.extend(targets::check(package, &texts));
+    }
+    // A page's links are relative to its real directory.
+    texts.retain(|path, _| !(path.ends_with(".md") && root.join(path).is_symlink()));
     findings.extend(links::check(&texts));
     findings.extend(error_texts::check(&texts));
     let policy = supply::Policy::parse(&std::fs::read_to_string(root.join("deny.toml"))?)?;
@@ -100,7 +106,8 @@ fn sample_package(name: &str, folder: &str) -> packages::Package {
         source: None,
         dependencies: Vec::new(),
         features: Vec::new(),
+        targets: Vec::new(),
         manifest: "[lints]\nworkspace = true\n".to_owned(),
-        crate_docs: "//! Something.\n//!\n//! ```\n//! ```\n".to_owned(),
+        crate_docs: "//! Something.\n//!\n//! ```\n//! f();\n//! ```\n".to_owned(),
     }
 }

@@ -2,7 +2,8 @@
 
 use anyhow::{Context, Result};
 use serde_json::Value;
-use std::path::Path;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
 
 /// One package.
 #[derive(Debug, Clone)]
@@ -20,6 +21,8 @@ pub struct Package {
     pub source: Option<String>,
     pub dependencies: Vec<Dependency>,
     pub features: Vec<String>,
+    /// Empty for a foreign package.
+    pub targets: Vec<Target>,
     /// The text of its `Cargo.toml`; empty for a foreign package.
     pub manifest: String,
     /// The text of its `lib.rs` or `main.rs`; empty for a foreign package.
@@ -31,6 +34,35 @@ impl Package {
     pub fn short_name(&self) -> &str {
         self.name.strip_prefix("headwater-").unwrap_or(&self.name)
     }
+
+    /// The packages among `all` that a registry must have before it accepts this one, by name.
+    pub fn published_before<'a>(&self, all: &'a [Self]) -> BTreeMap<&'a str, &'a Self> {
+        let mut found = BTreeMap::new();
+        let mut waiting: Vec<&Dependency> = self.dependencies.iter().collect();
+        while let Some(dependency) = waiting.pop() {
+            if dependency.is_packaged
+                && let Some(package) = all.iter().find(|it| it.name == dependency.name)
+                && found.insert(package.name.as_str(), package).is_none()
+            {
+                waiting.extend(&package.dependencies);
+            }
+        }
+        found
+    }
+}
+
+/// A library, program, test program, example or benchmark.
+#[derive(Debug, Clone, Default)]
+pub struct Target {
+    pub name: String,
+    /// As cargo names it: `lib`, `bin`, `test` and so on.
+    pub kind: String,
+    /// Its first file, from the workspace's root.
+    pub path: PathBuf,
+    pub edition: String,
+    pub required_features: Vec<String>,
+    pub runs_tests: bool,
+    pub runs_doctests: bool,
 }
 
 /// One line of a package's dependencies.
@@ -39,6 +71,8 @@ pub struct Dependency {
     pub name: String,
     pub kind: Kind,
     pub optional: bool,
+    /// False for a dev-dependency without a version, which `cargo package` removes.
+    pub is_packaged: bool,
 }
 
 /// When a dependency is built.
@@ -66,9 +100,24 @@ pub fn own(metadata: &Value, root: &Path) -> Result<Vec<Package>> {
         if let Some(path) = library.or(first) {
             package.crate_docs = std::fs::read_to_string(path)?;
         }
+        package.targets =
+            list(value, "targets").map(|it| target(it, root)).collect::<Result<_>>()?;
         own.push(package);
     }
     Ok(own)
+}
+
+/// The packages with these names, with or without `headwater-`. No name selects all.
+///
+/// # Errors
+///
+/// A name is unknown.
+pub fn select<'a>(all: &'a [Package], names: &[String]) -> Result<Vec<&'a Package>> {
+    let find = |name: &String| {
+        let found = all.iter().find(|it| it.name == *name || it.short_name() == name);
+        found.with_context(|| format!("no package `{name}`"))
+    };
+    if names.is_empty() { Ok(all.iter().collect()) } else { names.iter().map(find).collect() }
 }
 
 /// Everything that is built, ours and others'.
@@ -103,6 +152,7 @@ fn parse(value: &Value) -> Result<Package> {
             .map(dependency)
             .collect::<Result<_>>()?,
         features: features.into_iter().flatten().map(|(name, _)| name.clone()).collect(),
+        targets: Vec::new(),
         manifest: String::new(),
         crate_docs: String::new(),
     })
@@ -117,12 +167,25 @@ fn dependency(value: &Value) -> Result<Dependency> {
             _ => Kind::Normal,
         },
         optional: value.get("optional").and_then(Value::as_bool).unwrap_or(false),
+        is_packaged: value["kind"] != "dev" || value["req"] != "*",
+    })
+}
+
+fn target(value: &Value, root: &Path) -> Result<Target> {
+    Ok(Target {
+        name: text(value, "name")?.to_owned(),
+        kind: texts(value, "kind").next().context("a target has no kind")?,
+        path: Path::new(text(value, "src_path")?).strip_prefix(root)?.to_owned(),
+        edition: text(value, "edition")?.to_owned(),
+        required_features: texts(value, "required-features").collect(),
+        runs_tests: value["test"] == true,
+        runs_doctests: value["doctest"] == true,
     })
 }
 
 /// Each target's kinds and the file it starts in.
 fn targets(value: &Value) -> impl Iterator<Item = (Vec<&str>, &str)> {
-    value.get("targets").and_then(Value::as_array).into_iter().flatten().filter_map(|target| {
+    list(value, "targets").filter_map(|target| {
         let kinds = target.get("kind")?.as_array()?.iter().filter_map(Value::as_str).collect();
         Some((kinds, target.get("src_path")?.as_str()?))
     })
@@ -132,7 +195,18 @@ fn is_library(kinds: &[&str]) -> bool {
     kinds.iter().any(|kind| matches!(*kind, "lib" | "rlib" | "proc-macro"))
 }
 
-fn text<'a>(value: &'a Value, key: &str) -> Result<&'a str> {
+/// The elements of an array field, which may be absent.
+pub fn list<'a>(value: &'a Value, key: &str) -> impl Iterator<Item = &'a Value> {
+    value.get(key).and_then(Value::as_array).into_iter().flatten()
+}
+
+/// The strings of an array field, which may be absent.
+pub fn texts(value: &Value, key: &str) -> impl Iterator<Item = String> {
+    list(value, key).filter_map(Value::as_str).map(str::to_owned)
+}
+
+/// A string field that must be present.
+pub fn text<'a>(value: &'a Value, key: &str) -> Result<&'a str> {
     value.get(key).and_then(Value::as_str).with_context(|| format!("no `{key}` in a package"))
 }
 
