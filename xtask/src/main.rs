@@ -22,7 +22,9 @@ mod gate;
 mod interop;
 mod mutants;
 mod old_data;
+mod packages;
 mod release;
+mod released_tests;
 mod simulate;
 mod steps;
 mod tidy;
@@ -52,6 +54,8 @@ cargo xtask CHORE [OPTIONS]
   ci                    the same without the foreign clients
   explore --minutes M   new seeds for property tests, simulation, crash states and chaos
   dist                  the release archive with the three programs; --help says more
+  packages              build the crates' archives outside the workspace; --help says more
+  released-tests        the last release's tests against today's code; --help says more
   release [NAME...]     every check at full length; --help says more
 ";
 
@@ -98,6 +102,8 @@ fn run(arguments: &mut Arguments) -> Result<()> {
         "instructions" => bench::instructions::run(arguments),
         "interop" => interop::run(arguments),
         "old-data" => old_data::run(arguments),
+        "packages" => packages::run(arguments),
+        "released-tests" => released_tests::run(arguments),
         "release" => release::run(arguments),
         "simulate" => simulate::run(arguments),
         "help" | "--help" | "-h" => {

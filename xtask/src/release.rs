@@ -23,6 +23,8 @@ const PART_LIMIT: Duration = Duration::from_secs(24 * 60 * 60);
 /// Each part and its command line.
 const PARTS: &[(&str, &str)] = &[
     ("gate", ".ci/run --all"),
+    ("released-tests", "cargo xtask released-tests"),
+    ("packages", "cargo xtask packages"),
     ("seeds", "FULL_SEEDS=1 GROUP_SEEDS=12 cargo test --workspace --locked"),
     ("properties", "PROPTEST_CASES=256 cargo test --workspace --locked --test log --test streams"),
     ("clients", "xtask/interop/install && cargo xtask interop"),

@@ -247,7 +247,8 @@ pub fn run_one(step: Step, logs: &Path) -> Result<Row> {
     Ok(Row { name, verdict, wall, cpu })
 }
 
-fn log_path(logs: &Path, name: &str) -> PathBuf {
+/// The file with the output of a step.
+pub fn log_path(logs: &Path, name: &str) -> PathBuf {
     logs.join(format!("{}.txt", name.replace(' ', "-")))
 }
 
