@@ -8,8 +8,7 @@
 //!   and [`Log::durable_end`] follows the last record on stable storage.
 //! - [`LogFolder`] manages a directory of logs: its lock, identity, checkpoints and clean shutdown.
 //! - All file I/O goes through a [`Disk`]: [`RealDisk`], or [`MemoryDisk`] in tests. Times and ids are arguments.
-//! - [`records`] builds and reads batches. This crate enables no compression codec. For compressed records, also
-//!   depend on `headwater-protocol`, whose default features have all four.
+//! - [`records`] builds and reads batches. Compressed records need the feature `compression`.
 //!
 //! # Internals
 //!
