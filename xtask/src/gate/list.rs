@@ -60,7 +60,11 @@ const IGNORED_TESTS: [(&str, &str, &[Input]); 17] = [
     ("S3 sink", "s3-sink", &[]),
     ("Iceberg sink", "iceberg-sink", &[]),
     ("search sink", "search-sink", &[]),
-    ("platform", "platform", &[Built("cli"), Files("docs/operating/production.md")]),
+    (
+        "platform",
+        "platform",
+        &[Built("cli"), Files("bins/cli/tests/shared/"), Files("docs/operating/production.md")],
+    ),
     ("clients on Kafka", "client-tests", &[]),
     ("consumer on Kafka", "consumer", &[]),
     ("producer on Kafka", "producer", &[Files("crates/client/tests/fake/")]),
