@@ -302,6 +302,7 @@ mod tests {
         let released = concat!(
             include_str!("../../../../bins/cli/tests/released/first.txt"),
             include_str!("../../../../bins/cli/tests/released/0.1.1.txt"),
+            include_str!("../../../../bins/cli/tests/released/0.1.2.txt"),
         );
         for line in released.lines() {
             let (words, options) = line.split_once(':').unwrap();
