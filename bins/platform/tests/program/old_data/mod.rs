@@ -3,28 +3,51 @@
 //! Each module is a scenario whose input comes in rounds. Its `write` gives round 0 to a release, and
 //! `cargo xtask old-data` archives the result. Its tests give later rounds to this version, and compare the output with
 //! a computation over all input. The archives never change, so round 0 must not change either.
-
-#![cfg(all(feature = "postgres-source", feature = "jdbc-sink", feature = "s3-sink"))]
+//!
+//! The ignored tests need the platform's default features, and the tools of `xtask/interop/install`.
 
 mod files;
+mod generator;
+mod iceberg;
+mod jdbc;
+mod mongodb;
+mod mysql;
 pub mod postgres;
 mod registry;
 mod s3;
 mod security;
+mod sorted_runs;
+mod sources;
 mod sql;
 pub mod support;
 
-use support::Platform;
+/// These also run without a release, so that the scenarios still work when the next release needs them.
+mod each_scenario_starts_from_nothing {
+    use super::*;
 
-/// Also runs without a release, so that the scenarios still work when the next release needs them.
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "starts PostgreSQL and an S3 server"]
-async fn each_scenario_starts_from_nothing() {
-    Platform::record("security", security::write).await;
-    Platform::record("registry", registry::write).await;
-    Platform::record("distributed", files::write_distributed).await;
-    Platform::record("standalone", files::write_standalone).await;
-    Platform::record("sql", sql::write).await;
-    Platform::record("postgres", postgres::write).await;
-    Platform::record("s3", s3::write).await;
+    macro_rules! scenarios {
+        ($($name:ident: $write:path,)*) => {$(
+            #[tokio::test(flavor = "multi_thread")]
+            #[ignore = "writes a part of the archive; some parts start a database or an S3 server"]
+            async fn $name() {
+                support::Platform::record(stringify!($name), $write).await;
+            }
+        )*};
+    }
+
+    scenarios! {
+        distributed: files::write_distributed,
+        generator: generator::write,
+        iceberg: iceberg::write,
+        jdbc: jdbc::write,
+        mongodb: mongodb::write,
+        mysql: mysql::write,
+        postgres: postgres::write,
+        registry: registry::write,
+        s3: s3::write,
+        security: security::write,
+        sorted_runs: sorted_runs::write,
+        sql: sql::write,
+        standalone: files::write_standalone,
+    }
 }

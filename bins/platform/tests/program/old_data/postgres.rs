@@ -4,21 +4,30 @@ use super::support::*;
 use crate::support::Running;
 use headwater_connector::testing::Server;
 use serde_json::json;
+use std::fs::File;
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
 pub const PASSWORD: &str = "headwater-test";
+const SERVER_OPTIONS: [&str; 2] = ["-c", "wal_sender_timeout=0"];
 const WAL_SEGMENT_BYTES: i64 = 16 << 20;
 
 pub async fn write(platform: &Platform) {
-    let server = new_database();
+    let server = new_database(None);
     insert(&server, 0);
-    let mut running = start(platform, &server);
+    let end = psql(
+        &server,
+        "SELECT max(lsn) FROM pg_logical_slot_peek_binary_changes('debezium', NULL, NULL, \
+         'proto_version', '1', 'publication_names', 'dbz_publication')",
+    );
+    let mut running = start(platform, &server, "no_data");
     let source = json!({
         "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
         "database.hostname": "127.0.0.1", "database.port": "${env:PORT}", "database.dbname": "postgres",
         "database.user": "postgres", "database.password": PASSWORD,
-        "topic.prefix": "shop", "table.include.list": "public.orders", "snapshot.mode": "no_data",
+        "topic.prefix": "shop", "table.include.list": "public.orders", "snapshot.mode": "${env:SNAPSHOT_MODE}",
     });
     // The copy has no key, so a repeated record becomes a second row.
     let sink = json!({
@@ -30,7 +39,13 @@ pub async fn write(platform: &Platform) {
     psql(&server, "CREATE TABLE shop_public_orders (id bigint)");
     call(&running.connect(), "PUT /connectors/source/config", source);
     call(&running.connect(), "PUT /connectors/sink/config", sink);
+    let is_confirmed =
+        format!("SELECT confirmed_flush_lsn >= '{}' FROM pg_replication_slots", end.trim());
+    until(true, async || psql(&server, &is_confirmed) == "t\n").await;
     await_copy(running, &server, 0).await;
+    let slot = "SELECT json_build_array(system_identifier, confirmed_flush_lsn) \
+                FROM pg_control_system(), pg_replication_slots";
+    std::fs::write(platform.path("slot.json"), psql(&server, slot)).unwrap();
 
     let tables = ["--table=shop_public_orders", "--table=headwater_sink_offsets"];
     let dump = output(client("pg_dump", &server).args(["--inserts", "--no-owner"]).args(tables));
@@ -44,22 +59,46 @@ pub async fn write(platform: &Platform) {
 #[ignore = "starts PostgreSQL"]
 async fn source_and_sink_continue_at_their_offsets() {
     for platform in Platform::upgraded("postgres") {
-        let server = new_database();
-        // The new slot has these rows again, before the stored offset. A source without that offset would repeat them.
+        // From format 4 on, the source checks the server's identity and the commits that the slot has not confirmed.
+        let slot = std::fs::read(platform.path("slot.json")).ok();
+        let (system, confirmed) =
+            slot.map(|it| serde_json::from_slice::<(i64, String)>(&it).unwrap()).unzip();
+        let server = new_database(system);
+        // A source without its offset would repeat these rows: from the slot in format 3, and later from a snapshot.
         insert_rows(&server, 0);
         psql(&server, &std::fs::read_to_string(platform.path("sink.sql")).unwrap());
-        platform.delete_group_of("sink").await;
         insert(&server, 1);
-        await_copy(start(&platform, &server), &server, 1).await;
+        if let Some(lsn) = confirmed {
+            psql(&server, &format!("SELECT pg_replication_slot_advance('debezium', '{lsn}')"));
+        } else {
+            // From format 4 on, the sink would take this for a reset of its offsets.
+            platform.delete_group_of("sink").await;
+        }
+        await_copy(start(&platform, &server, "initial"), &server, 1).await;
     }
 }
 
-fn new_database() -> Server {
-    let server = Server::start("postgres", &["-c", "wal_sender_timeout=0"]);
+fn new_database(system_identifier: Option<i64>) -> Server {
+    let server = Server::start("postgres", &SERVER_OPTIONS);
+    if let Some(identifier) = system_identifier {
+        set_system_identifier(&server, identifier);
+    }
     psql(&server, "CREATE TABLE orders (id bigint PRIMARY KEY)");
     psql(&server, "CREATE PUBLICATION dbz_publication FOR TABLE orders");
     psql(&server, "SELECT pg_create_logical_replication_slot('debezium', 'pgoutput')");
     server
+}
+
+/// The identifier is the first field of the control file. `pg_resetwal` fixes the checksum, and starts a matching WAL.
+fn set_system_identifier(server: &Server, identifier: i64) {
+    server.stop();
+    let data = server.folder().join("data");
+    let control = File::options().write(true).open(data.join("global/pg_control")).unwrap();
+    control.write_all_at(&identifier.to_ne_bytes(), 0).unwrap();
+    let mut reset = Command::new(server_home("postgres").join("bin/pg_resetwal"));
+    let owner = control.metadata().unwrap();
+    output(reset.uid(owner.uid()).gid(owner.gid()).current_dir(data).args(["--force", "."]));
+    server.start_again(&SERVER_OPTIONS);
 }
 
 /// Inserts a round into a fixed WAL segment, so that an offset from one server has the same meaning on another.
@@ -77,9 +116,10 @@ fn insert_rows(server: &Server, round: i64) {
     psql(server, &format!("INSERT INTO orders VALUES {}", rows.join(",")));
 }
 
-fn start(platform: &Platform, server: &Server) -> Running {
+fn start(platform: &Platform, server: &Server, snapshot_mode: &str) -> Running {
     let options = format!("{CONNECT} --connect-set exactly.once.source.support=enabled");
-    Running::start(platform.command(&options).env("PORT", server.port().to_string()))
+    let variables = [("PORT", &*server.port().to_string()), ("SNAPSHOT_MODE", snapshot_mode)];
+    Running::start(platform.command(&options).envs(variables))
 }
 
 async fn await_copy(mut running: Running, server: &Server, round: i64) {

@@ -4,9 +4,12 @@ use super::support::*;
 use crate::support::Running;
 use headwater_connector::testing::Server;
 use headwater_producer::{Producer, ProducerConfig, Record};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::process::Command;
+
+/// From format 4 on, this metadata ties a file to its commit record.
+const HISTORY: &str = "x-amz-meta-headwater-history";
 
 pub async fn write(platform: &Platform) {
     let server = Server::start("s3", &[]);
@@ -24,6 +27,10 @@ pub async fn write(platform: &Platform) {
     call(&running.connect(), "PUT /connectors/sink/config", sink);
     await_files(running, &server, 0).await;
     std::fs::write(platform.path("bucket.json"), json!(objects(&server, "")).to_string()).unwrap();
+    let head = ["--head", "-o", "/dev/null", "-w", &format!("%header{{{HISTORY}}}")];
+    let history_of = |key: String| (key.clone(), output(curl(&server, &key).args(head)));
+    let histories = Value::from_iter(keys(&server).into_iter().map(history_of));
+    std::fs::write(platform.path("histories.json"), histories.to_string()).unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -32,15 +39,30 @@ async fn the_sink_continues_at_its_commit_records() {
     for platform in Platform::upgraded("s3") {
         let server = Server::start("s3", &[]);
         let bucket = std::fs::read(platform.path("bucket.json")).unwrap();
+        let histories = std::fs::read(platform.path("histories.json"));
+        let histories = histories.map_or(Value::Null, |it| serde_json::from_slice(&it).unwrap());
         for (key, text) in serde_json::from_slice::<BTreeMap<String, String>>(&bucket).unwrap() {
             let put = ["-X", "PUT", "-H", "content-type:text/plain", "--data-raw", &text];
-            output(curl(&server, &key).args(put));
+            let history = histories[&key].as_str().filter(|id| !id.is_empty());
+            output(
+                curl(&server, &key).args(put).args(history.map(|id| format!("-H{HISTORY}:{id}"))),
+            );
         }
-        platform.delete_group_of("sink").await;
-        // With the old size, repeated records would only replace the old files.
-        let mut running = start(&platform, &server, 3);
-        produce(&running.broker(), 1).await;
-        await_files(running, &server, 1).await;
+        let run_round = async |round, flush_size| {
+            let mut running = start(&platform, &server, flush_size);
+            produce(&running.broker(), round).await;
+            await_files(running, &server, round).await;
+        };
+        if histories.is_null() {
+            platform.delete_group_of("sink").await;
+            // With the old size, repeated records would only replace the old files.
+            run_round(1, 3).await;
+        } else {
+            run_round(1, 2).await;
+            // This starts a replay, which replaces the release's files only if the sink has kept their history.
+            platform.delete_group_of("sink").await;
+            run_round(2, 2).await;
+        }
     }
 }
 
@@ -73,13 +95,17 @@ async fn await_files(mut running: Running, server: &Server, round: i64) {
 
 /// The contents of the objects with this prefix, by key.
 fn objects(server: &Server, prefix: &str) -> BTreeMap<String, String> {
-    let listing = output(&mut curl(server, ""));
-    let keys = listing.split("<Key>").skip(1).map(|rest| rest.split_once("</Key>").unwrap().0);
-    let read = |key: &str| (key.to_owned(), output(&mut curl(server, key)));
-    keys.filter(|key| key.starts_with(prefix)).map(read).collect()
+    let read = |key: &String| (key.clone(), output(&mut curl(server, key)));
+    keys(server).iter().filter(|key| key.starts_with(prefix)).map(read).collect()
 }
 
-fn curl(server: &Server, key: &str) -> Command {
+pub fn keys(server: &Server) -> Vec<String> {
+    let listing = output(&mut curl(server, ""));
+    let keys = listing.split("<Key>").skip(1).map(|rest| rest.split_once("</Key>").unwrap().0);
+    keys.map(str::to_owned).collect()
+}
+
+pub fn curl(server: &Server, key: &str) -> Command {
     let (port, key) = (server.port(), key.replace('+', "%2B").replace('=', "%3D"));
     let mut curl = Command::new("curl");
     curl.args(["-fsS", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3"]);

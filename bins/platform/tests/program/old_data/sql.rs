@@ -14,15 +14,18 @@ pub async fn write(platform: &Platform) {
     let mut running = start(platform);
     QUERIES.trim().split_inclusive(';').for_each(|statement| execute(&running.sql(), statement));
     run_round(&mut running, 0).await;
-    // The server records a query's progress in the catalogue some seconds after its first commit.
-    let broker = running.broker();
+    await_progress(&running.broker(), QUERIES.matches("SELECT").count()).await;
+    stop(running);
+}
+
+/// The server records a query's progress in the catalogue some seconds after its first commit.
+pub async fn await_progress(broker: &str, queries: usize) {
     let recorded = async || {
-        let catalogue = records(&broker, "_headwater-sql-default__catalog").await;
+        let catalogue = records(broker, "_headwater-sql-default__catalog").await;
         let keys = catalogue.iter().filter_map(|record| record.key());
         BTreeSet::from_iter(keys.filter(|key| key.starts_with(b"progress/"))).len()
     };
-    until(QUERIES.matches("SELECT").count(), recorded).await;
-    stop(running);
+    until(queries, recorded).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,6 +54,10 @@ async fn continue_queries(platform: &Platform) -> u64 {
 
     let log = stop(running);
     assert!(!log.contains("rebuilding the state"), "{log}");
+    restored_records(&log)
+}
+
+pub fn restored_records(log: &str) -> u64 {
     let tasks = log.lines().filter(|line| line.contains("the task is running"));
     let restored =
         tasks.map(|line| line.split_once("restored=").unwrap().1.parse::<u64>().unwrap());
@@ -58,7 +65,7 @@ async fn continue_queries(platform: &Platform) -> u64 {
 }
 
 /// Changelogs and state files never get too old, and a busy machine aborts no transaction.
-fn start(platform: &Platform) -> Running {
+pub fn start(platform: &Platform) -> Running {
     platform.start(&format!(
         "--without connect,rest,console --broker-listen 0 --registry-listen 0 --sql-listen 0 \
          --sql-set ksql.streams.state.dir=state --sql-set ksql.streams.auto.offset.reset=earliest \
@@ -130,11 +137,11 @@ fn order_paid_in(second: i64) -> i64 {
     (second + 6) % input(1).end
 }
 
-fn execute(sql: &str, statements: &str) {
+pub fn execute(sql: &str, statements: &str) {
     call(sql, "POST /ksql", json!({"ksql": statements}));
 }
 
-async fn await_rows(sql: &str, source: &str, expected: impl IntoIterator<Item = Value>) {
+pub async fn await_rows(sql: &str, source: &str, expected: impl IntoIterator<Item = Value>) {
     let query = json!({"sql": format!("SELECT * FROM {source};")}).to_string();
     let rows = async || match ask(sql, "POST /query-stream", "", &query) {
         (200, text) => Ok(sorted(text.lines().skip(1).map(|row| row.parse().unwrap()))),

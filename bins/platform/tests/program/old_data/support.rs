@@ -1,7 +1,8 @@
 //! Runs a platform on a scenario's directory, and waits for its results.
 
+use crate::child::{TimeLimited, pause_between_polls};
 use crate::support::{PATIENCE, Running, ask, program};
-use headwater_consumer::client::admin::DeleteGroups;
+use headwater_consumer::client::admin::{CreateTopics, DeleteGroups, NewTopic};
 use headwater_consumer::{AdminClient, Consumer, ConsumerConfig, Isolation, Record, StartAt};
 use serde_json::Value;
 use std::ffi::OsString;
@@ -13,7 +14,9 @@ use std::time::Instant;
 use tempfile::TempDir;
 
 /// The archives in `tests/old-data`.
-const FORMATS: [u32; 1] = [3];
+const FORMATS: [u32; 2] = [3, 4];
+
+pub const WORKSPACE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 const THIS_VERSION: &str = env!("CARGO_BIN_EXE_headwater-platform");
 
@@ -54,7 +57,7 @@ impl Platform {
     /// Runs `write` on an empty directory. `cargo xtask old-data` names the program, and a place for the result.
     pub async fn record(scenario: &str, write: impl AsyncFnOnce(&Platform)) {
         let program = std::env::var_os("OLD_DATA_PLATFORM").unwrap_or(THIS_VERSION.into());
-        let platform = Platform { program, directory: TempDir::new().unwrap() };
+        let platform = Platform { program, ..Platform::empty() };
         write(&platform).await;
         if let Some(out) = std::env::var_os("OLD_DATA_OUT") {
             let (from, to) = (platform.directory.path(), Path::new(&out).join(scenario));
@@ -64,7 +67,13 @@ impl Platform {
 
     /// This version on the scenario's directory from each archive.
     pub fn upgraded(scenario: &str) -> impl Iterator<Item = Platform> {
-        FORMATS.into_iter().map(move |format| {
+        Self::upgraded_since(FORMATS[0], scenario)
+    }
+
+    /// The same for a scenario that the archives before format `first` lack.
+    pub fn upgraded_since(first: u32, scenario: &str) -> impl Iterator<Item = Platform> {
+        assert!(FORMATS.contains(&first));
+        FORMATS.into_iter().filter(move |format| *format >= first).map(move |format| {
             let directory = TempDir::new().unwrap();
             let archive =
                 format!("{}/tests/old-data/format-{format}.tar.gz", env!("CARGO_MANIFEST_DIR"));
@@ -111,9 +120,15 @@ pub fn stop(running: Running) -> String {
 
 /// The standard output of a command that must succeed.
 pub fn output(command: &mut Command) -> String {
-    let output = command.output().unwrap();
+    let output = command.finish();
     assert!(output.status.success(), "{command:?}: {output:?}");
     String::from_utf8(output.stdout).unwrap()
+}
+
+/// The directory in which a server is installed.
+pub fn server_home(name: &str) -> PathBuf {
+    let mut servers = Command::new(format!("{WORKSPACE}/xtask/tools/servers"));
+    output(servers.args(["home", name])).trim_end().into()
 }
 
 /// Sends a request that must succeed. Null stands for an empty body.
@@ -142,7 +157,16 @@ pub async fn until<T: PartialEq + Debug>(expected: T, mut poll: impl AsyncFnMut(
             return;
         }
         assert!(began.elapsed() < PATIENCE, "expected {expected:?}\nfound {found:?}");
+        pause_between_polls();
     }
+}
+
+pub async fn create_topic(bootstrap: &str, topic: &str, configs: &[(&str, &str)]) {
+    let admin = AdminClient::from_properties([("bootstrap.servers", bootstrap)]).unwrap();
+    let configs = configs.iter().map(|&(name, value)| (name.into(), value.into())).collect();
+    let topics = [(topic.to_owned(), NewTopic { configs, ..NewTopic::default() })].into();
+    let created = admin.create_topics(CreateTopics { topics, ..Default::default() }).await;
+    created[topic].as_ref().unwrap();
 }
 
 /// The committed records of a topic.

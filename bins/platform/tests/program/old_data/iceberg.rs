@@ -1,0 +1,122 @@
+//! A topic's Iceberg table, with the offsets in its snapshots. The archive has the bucket, and PyIceberg reads the rows.
+
+use super::s3::{curl, keys};
+use super::support::*;
+use crate::support::{Running, ask};
+use headwater_connector::testing::Server;
+use headwater_producer::{Producer, ProducerConfig, Record};
+use serde_json::{Value, json};
+use std::process::Command;
+
+const TABLE: &str = "/v1/namespaces/headwater/tables/orders";
+const READ_ROWS: &str = r#"
+import sys
+from pyiceberg.table import StaticTable
+table = StaticTable.from_metadata(sys.argv[1], dict(pair.split("=") for pair in sys.argv[2:]))
+rows = table.scan().to_arrow().to_pylist()
+print(sorted([row["id"], row["region"], row["_kafka"]["partition"], row["_kafka"]["offset"]] for row in rows))
+"#;
+
+pub async fn write(platform: &Platform) {
+    let lake = Lake::start();
+    let mut running = lake.start_platform(platform);
+    let configs = [
+        ("headwater.iceberg.mode", "value_json"),
+        ("headwater.iceberg.partition.spec", "region"),
+        ("headwater.iceberg.target.lag.ms", "1000"),
+    ];
+    create_topic(&running.broker(), "orders", &configs).await;
+    let location = lake.run_round(running, 0).await;
+    let keys = keys(&lake.s3);
+    for (n, key) in keys.iter().enumerate() {
+        output(curl(&lake.s3, key).arg("-o").arg(platform.path(&format!("object-{n}"))));
+    }
+    std::fs::write(platform.path("table.json"), json!([location, keys]).to_string()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts an S3 server and an Iceberg catalogue"]
+async fn a_table_continues_at_the_offsets_of_its_snapshot() {
+    for platform in Platform::upgraded_since(4, "iceberg") {
+        let lake = Lake::start();
+        let table = std::fs::read(platform.path("table.json")).unwrap();
+        let (location, keys): (String, Vec<String>) = serde_json::from_slice(&table).unwrap();
+        for (n, key) in keys.iter().enumerate() {
+            output(curl(&lake.s3, key).arg("-T").arg(platform.path(&format!("object-{n}"))));
+        }
+        call(&lake.address(), "POST /v1/namespaces", json!({"namespace": ["headwater"]}));
+        let table = json!({"name": "orders", "metadata-location": location});
+        call(&lake.address(), "POST /v1/namespaces/headwater/register", table);
+        platform.delete_group_of("iceberg-orders").await;
+        lake.run_round(lake.start_platform(&platform), 1).await;
+    }
+}
+
+struct Lake {
+    catalogue: Server,
+    s3: Server,
+}
+
+impl Lake {
+    fn start() -> Self {
+        let s3 = Server::start("s3", &[]);
+        Lake { catalogue: Server::start("iceberg", &[&s3.port().to_string()]), s3 }
+    }
+
+    fn address(&self) -> String {
+        format!("127.0.0.1:{}", self.catalogue.port())
+    }
+
+    fn storage(&self) -> [String; 4] {
+        [
+            format!("s3.endpoint=http://127.0.0.1:{}", self.s3.port()),
+            "s3.access-key-id=connect".into(),
+            "s3.secret-access-key=connect-secret".into(),
+            "client.region=us-east-1".into(),
+        ]
+    }
+
+    fn start_platform(&self, platform: &Platform) -> Running {
+        let mut command = platform.command(&format!("{CONNECT} --set num.partitions=2"));
+        let own = [format!("uri=http://{}", self.address()), "s3.path-style-access=true".into()];
+        for setting in self.storage().into_iter().chain(own) {
+            command.arg("--connect-set").arg(format!("iceberg.catalog.{setting}"));
+        }
+        Running::start(&mut command)
+    }
+
+    /// Returns the location of the table's metadata.
+    async fn run_round(&self, mut running: Running, round: i64) -> String {
+        let producer = Producer::new(ProducerConfig::new(running.broker())).unwrap();
+        for (n, partition) in input(round).zip([0, 1].into_iter().cycle()) {
+            let value = json!({"id": n, "region": n % 3}).to_string();
+            let record = Record::to("orders").partition(partition).value(&value);
+            producer.send(record).await.unwrap().await.unwrap();
+        }
+        let worker = running.connect();
+        let count = async || {
+            assert_no_connector_failed(&worker);
+            self.count_rows()
+        };
+        until(Some(input(round).end), count).await;
+        stop(running);
+
+        let table = get(&self.address(), TABLE);
+        let location = table["metadata-location"].as_str().unwrap();
+        let mut python = Command::new(format!("{WORKSPACE}/target/interop/iceberg/bin/python3"));
+        python.env_clear().env("AWS_EC2_METADATA_DISABLED", "true");
+        python.args(["-c", READ_ROWS, location, "s3.resolve-region=false"]).args(self.storage());
+        let expected = Value::from_iter(input_through(round).map(|n| [n, n % 3, n % 2, n / 2]));
+        assert_eq!(output(&mut python).parse::<Value>().unwrap(), expected);
+        location.to_owned()
+    }
+
+    /// Returns `None` until the table has a snapshot.
+    fn count_rows(&self) -> Option<i64> {
+        let table: Value = ask(&self.address(), &format!("GET {TABLE}"), "", "").1.parse().unwrap();
+        let mut snapshots = table["metadata"]["snapshots"].as_array()?.iter();
+        let current =
+            snapshots.find(|it| it["snapshot-id"] == table["metadata"]["current-snapshot-id"])?;
+        current["summary"]["total-records"].as_str()?.parse().ok()
+    }
+}
