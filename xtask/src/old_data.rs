@@ -6,7 +6,8 @@
 //! The first holds the log directories of three nodes as a clean stop has left them
 //! (`clean/1` to `clean/3`) and as `kill -9` has (`killed`). Beside each lies what the cluster answered before
 //! it ended (`clean.json`, `killed.json`). The test `old_data` of `headwater-cli` opens the folders
-//! and asks the same questions. Format 1 knows no clusters, so its archive has one node.
+//! and asks the same questions. Format 1 knows no clusters, so its archive has one node. From format 4 on, it also has
+//! the directories of the scenarios in `bins/cli/tests/old_data`.
 //!
 //! The second exists from format 3 on. It has a directory for each scenario in `bins/platform/tests/program/old_data`.
 
@@ -26,7 +27,7 @@ cargo xtask old-data FORMAT [--broker BINARY --cli BINARY] [--platform BINARY]
 
 Writes tests/old-data/format-FORMAT.tar.gz: in bins/cli with a broker and a command line, and in
 bins/platform with a platform. Without binaries it writes both with a release build of this source.
-The platform's archive needs PostgreSQL and the S3 server of xtask/tools/servers.
+The platform's archive needs the servers and the Iceberg reader of xtask/interop/install.
 ";
 
 /// Small enough that the metadata log gets a snapshot, and every produce command a new segment.
@@ -102,6 +103,10 @@ fn write_cluster(format: &str, broker: &Path, cli: &Path) -> Result<()> {
         let text = serde_json::to_string_pretty(&answers)? + "\n";
         std::fs::write(out.path().join(format!("{ending}.json")), text)?;
     }
+    let mut test = commands::cargo(&["test", "--workspace", "--test", "old_data", "--"])?;
+    test.arg("scenarios::each_scenario_starts_from_nothing").env("OLD_DATA_OUT", out.path());
+    test.env("OLD_DATA_BROKER", std::path::absolute(broker)?);
+    commands::run(test.env("OLD_DATA_CLI", std::path::absolute(cli)?))?;
     pack(out.path(), "cli", format)
 }
 

@@ -4,6 +4,12 @@
 // A test that meets what it does not expect ends there.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing)]
 
+#[path = "shared/child.rs"]
+mod child;
+#[path = "old_data/mod.rs"]
+mod scenarios;
+
+use child::TimeLimited;
 use headwater_broker::testing::{TestCluster, demand_sound_files};
 use headwater_broker::{Broker, ServerConfig};
 use headwater_log::{DiskOptions, FolderOptions, LogFolder, RealDisk};
@@ -11,7 +17,7 @@ use headwater_producer::{Producer, ProducerConfig, Record};
 use headwater_types::{BrokerId, Uuid};
 use serde_json::{Map, Value, json};
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
@@ -60,8 +66,7 @@ fn ask(bootstrap: &str, question: &str) -> Value {
         .args(question.split(' '))
         .args(["-o", "json"])
         .env("HEADWATER_BOOTSTRAP_SERVER", bootstrap)
-        .output()
-        .unwrap();
+        .finish();
     let text = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success(), "{question}: {}", String::from_utf8_lossy(&output.stderr));
     match question.starts_with("consume") {
@@ -76,7 +81,7 @@ fn unpack(format: u32, left_by: &str) -> (tempfile::TempDir, Map<String, Value>)
     let archive = format!("{}/tests/old-data/format-{format}.tar.gz", env!("CARGO_MANIFEST_DIR"));
     let mut tar = Command::new("tar");
     tar.args(["--extract", "--gzip", "--file", &archive, "--directory"]).arg(folder.path());
-    assert!(tar.status().unwrap().success(), "{archive}");
+    assert!(tar.start().wait().success(), "{archive}");
     let answers = std::fs::read(folder.path().join(format!("{left_by}.json"))).unwrap();
     let answers: Map<String, Value> = serde_json::from_slice(&answers).unwrap();
     assert!(answers.len() > 4, "{answers:?}");
@@ -171,8 +176,9 @@ fn open_cluster(format: u32, left_by: &str) {
     produce
         .args(["-b", &bootstrap, "produce", "payments", "--transactional-id", "forgotten"])
         .args(["--timeout", "5m"]);
-    let produced = produce.stdin(std::fs::File::open(input).unwrap()).output().unwrap();
-    assert!(produced.status.success(), "{produced:?}");
+    produce.stdout(Stdio::null());
+    let produced = produce.stdin(std::fs::File::open(input).unwrap()).start().wait();
+    assert!(produced.success(), "{produced:?}");
     let read = ask("consume payments --read-committed -n 5");
     let values: Vec<_> = placed(read.as_array().unwrap()).iter().map(|record| record.2).collect();
     assert_eq!(values, ["committed 0", "committed 1", "committed 2", "committed 3", "new"]);
@@ -198,10 +204,20 @@ fn format_3_is_whole_after_a_kill() {
     open_cluster(3, "killed");
 }
 
+#[test]
+fn format_4_is_whole_after_a_clean_stop() {
+    open_cluster(4, "clean");
+}
+
+#[test]
+fn format_4_is_whole_after_a_kill() {
+    open_cluster(4, "killed");
+}
+
 /// A kill leaves the segments whole, so the tests above would pass without a replay. A power cut does not.
 #[test]
 fn the_journal_of_each_format_restores_its_segments() {
-    for (format, node) in [(1, "killed"), (2, "killed/1"), (3, "killed/1")] {
+    for (format, node) in [(1, "killed"), (2, "killed/1"), (3, "killed/1"), (4, "killed/1")] {
         let (folder, _) = unpack(format, "killed");
         let data = folder.path().join(node);
         let segments = [(0, 11), (0, 22), (0, 33), (1, 9), (1, 18), (1, 27), (1, 36)]
@@ -267,7 +283,9 @@ fn format_1_grows_to_three_nodes_while_a_producer_writes() {
     let writer = std::thread::spawn(move || write_orders(bootstrap, acknowledged));
     let wait_for_new_records = || {
         acknowledgements.try_iter().for_each(drop);
-        assert_eq!(acknowledgements.iter().take(3).count(), 3, "the producer has failed");
+        for _ in 0..3 {
+            acknowledgements.recv_timeout(child::RUN_TIME_MAX).unwrap();
+        }
     };
     wait_for_new_records();
     for _ in 0..2 {
