@@ -113,11 +113,7 @@ impl SqlServer {
         for (key, reason) in content.catalog.damaged() {
             tracing::warn!(key, reason, "an object of the catalog is damaged");
         }
-        tracing::info!(
-            url,
-            queries = content.runs.len(),
-            "the SQL server has loaded its catalog"
-        );
+        tracing::info!(url, queries = content.runs.len(), "the SQL server has loaded its catalog");
         Ok(own)
     }
 
