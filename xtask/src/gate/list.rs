@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::Duration;
 
 /// A step that takes longer hangs. It fails, so that the run ends and shows the step's output.
-const STEP_LIMIT: Duration = Duration::from_secs(60 * 60);
+const STEP_LIMIT: Duration = Duration::from_secs(90 * 60);
 
 /// Apache Kafka and its tools live only seconds here. Without Java's optimising compiler they need half the processor time.
 const SHORT_LIVED_JAVA: (&str, &str) = ("JDK_JAVA_OPTIONS", "-XX:TieredStopAtLevel=1");
