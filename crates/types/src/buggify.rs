@@ -1,10 +1,10 @@
 //! Rare branches that a simulation takes often.
 //!
-//! An event of once in a thousand hours (a queue that is full, a segment that is rolled at just this
-//! batch) is never tested where it only happens by itself. Production code asks [`fires`] at such a
-//! point; outside of a simulation the answer is no, and a build without debug assertions, as every
-//! release is, has no such branch at all. (A feature would be switched on for the broker too wherever
-//! one command builds both; the profile `simulate` is a release with debug assertions.)
+//! An event that happens once in a thousand hours (a full queue, a segment roll at exactly this batch) is never tested
+//! unless it is injected. Production code calls [`fires`] at such an injection point. Outside a simulation it returns
+//! false, and a build without debug assertions, such as every release, has no such branch at all. (A Cargo feature
+//! would also be enabled for the broker whenever one command builds both. The profile `simulate` is a release build
+//! with debug assertions.)
 
 #[cfg(debug_assertions)]
 mod armed {
@@ -12,9 +12,8 @@ mod armed {
     use std::collections::BTreeMap;
 
     thread_local! {
-        /// The seed, and how often each point was asked; `None` while no simulation runs on this
-        /// thread. Each point has a stream of its own, so that one more question somewhere leaves the
-        /// answers elsewhere as they are.
+        /// The seed and the call count of each point; `None` while no simulation runs on this thread. Each point has
+        /// its own random stream, so that an extra call at one point does not change the results at the others.
         static RUN: RefCell<Option<(u64, BTreeMap<&'static str, u64>)>> =
             const { RefCell::new(None) };
     }
@@ -25,7 +24,8 @@ mod armed {
         bits ^ (bits >> 31)
     }
 
-    /// From now on points fire on this thread, as the seed wants: each of them in every other run.
+    /// Enables injection points on this thread. The seed decides which ones fire: each point is active in half of all
+    /// runs.
     pub fn arm(seed: u64) {
         RUN.set(Some((mix(seed ^ 0x5851_f42d_4c95_7f2d), BTreeMap::new())));
     }
@@ -35,7 +35,7 @@ mod armed {
         RUN.set(None);
     }
 
-    /// Calls `check` while no point fires, so that it leaves the later answers as they are.
+    /// Calls `check` with all points disabled, so that it does not affect which points fire later.
     pub fn paused<T>(check: impl FnOnce() -> T) -> T {
         let run = RUN.take();
         let result = check();
@@ -43,7 +43,7 @@ mod armed {
         result
     }
 
-    /// Whether the rare thing shall happen now.
+    /// Whether to take the rare branch now.
     pub fn fires(point: &'static str) -> bool {
         RUN.with_borrow_mut(|run| {
             let Some((seed, asked)) = run else { return false };
@@ -58,14 +58,14 @@ mod armed {
         })
     }
 
-    /// How rarely a point fires in a run in which it does.
+    /// An active point fires once in this many calls, on average.
     const ONE_IN: u64 = 25;
 }
 
 #[cfg(debug_assertions)]
 pub use armed::{arm, disarm, fires, paused};
 
-/// From now on points fire on this thread: not in this build.
+/// Enables injection points on this thread. Does nothing in this build.
 #[cfg(not(debug_assertions))]
 pub const fn arm(_seed: u64) {}
 
@@ -79,7 +79,7 @@ pub fn paused<T>(check: impl FnOnce() -> T) -> T {
     check()
 }
 
-/// Whether the rare thing shall happen now: never, in this build.
+/// Whether to take the rare branch now. Always false in this build.
 #[cfg(not(debug_assertions))]
 #[inline]
 pub const fn fires(_point: &'static str) -> bool {

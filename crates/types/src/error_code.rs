@@ -27,7 +27,7 @@ macro_rules! error_codes {
                 match self { $(ErrorCode::$variant => $name,)* }
             }
 
-            /// When a broker answers with it, in a few words.
+            /// A short description of when a broker returns this error.
             pub const fn meaning(self) -> &'static str {
                 match self { $(ErrorCode::$variant => $doc,)* }
             }
@@ -37,7 +37,7 @@ macro_rules! error_codes {
                 match self { $(ErrorCode::$variant => Retry::$retry,)* }
             }
 
-            /// The error behind a number, or `None` where Kafka knows none.
+            /// The error with this number, or `None` if Kafka defines none.
             pub const fn from_code(code: i16) -> Option<ErrorCode> {
                 match code { $($code => Some(ErrorCode::$variant),)* _ => None }
             }
@@ -45,7 +45,7 @@ macro_rules! error_codes {
     };
 }
 
-/// What Kafka's Java client does upon an error: the classification of its exception classes.
+/// How Kafka's Java client reacts to an error, according to its exception class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Retry {
     /// Trying again cannot help.

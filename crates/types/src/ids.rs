@@ -40,17 +40,17 @@ number! {
 }
 
 impl LeaderEpoch {
-    /// What the protocol sends where no epoch is known.
+    /// The wire value for an unknown epoch.
     pub const NONE: LeaderEpoch = LeaderEpoch(-1);
 }
 
 impl ProducerId {
-    /// What a batch carries that was written without idempotence.
+    /// The producer id of a non-idempotent batch.
     pub const NONE: ProducerId = ProducerId(-1);
 }
 
 impl ProducerEpoch {
-    /// What a batch carries that was written without idempotence.
+    /// The producer epoch of a non-idempotent batch.
     pub const NONE: ProducerEpoch = ProducerEpoch(-1);
 }
 

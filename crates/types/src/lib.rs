@@ -1,4 +1,4 @@
-//! The words every Headwater crate shares: offsets, epochs, ids and Kafka's error codes.
+//! The types that all Headwater crates share: offsets, epochs, ids and Kafka's error codes.
 //!
 //! Nothing here does I/O or depends on another Headwater crate. Inclusive and exclusive positions
 //! are different types ([`Offset`] and [`EndOffset`]), since mixing them up has cost other systems

@@ -1,6 +1,6 @@
-//! The name somebody probably meant: for errors about settings that nobody knows.
+//! "Did you mean" suggestions for errors about unknown settings.
 
-/// The nearest of the known names, where one is near enough to be a slip of the keyboard.
+/// The closest known name, if it is close enough for `name` to be a typo.
 ///
 /// ```
 /// let known = ["group.id", "client.id"];
@@ -8,7 +8,7 @@
 /// assert_eq!(headwater_types::nearest("acks", known.into_iter()), None);
 /// ```
 pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    // About one slip in four characters, but never more than a wrong word's worth.
+    // Tolerate about one typo in four characters, but at most five, the length of one wrong word.
     let length = name.chars().count();
     let tolerated = (length / 4).clamp(1, 5);
     known
@@ -19,8 +19,8 @@ pub fn nearest<'a>(name: &str, known: impl Iterator<Item = &'a str>) -> Option<&
         .map(|(_, candidate)| candidate)
 }
 
-/// Characters to insert, drop, replace or swap with their neighbour (optimal string alignment).
-/// Case and the choice of separator (`_`, `-`, `.`) count as no slip at all.
+/// The edit distance: insertions, deletions, replacements and swaps of adjacent characters (optimal string alignment).
+/// Ignores case and the choice of separator (`_`, `-`, `.`).
 fn distance(a: &str, b: &str) -> usize {
     let fold = |c: char| if matches!(c, '_' | '-') { '.' } else { c.to_ascii_lowercase() };
     let a: Vec<char> = a.chars().map(fold).collect();

@@ -2,17 +2,16 @@
 
 use std::fmt;
 
-/// The place of one record in its partition: inclusive, `>= 0` for a real record.
+/// The position of one record in its partition: inclusive, `>= 0` for a real record.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Offset(pub i64);
 
-/// The place just behind a range of records: exclusive. A log end, a high watermark and a last
-/// stable offset are of this kind.
+/// The exclusive end of a range of records, such as a log end offset, a high watermark or a last stable offset.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct EndOffset(pub i64);
 
 impl EndOffset {
-    /// The end of a range whose last record stands at `last`.
+    /// The end of a range whose last record is at `last`.
     pub const fn after(last: Offset) -> Self {
         Self(last.0.saturating_add(1))
     }

@@ -21,11 +21,11 @@ pub struct Entry {
     pub line: usize,
     /// Its name.
     pub key: String,
-    /// What it is set to.
+    /// Its value.
     pub value: String,
 }
 
-/// A `\u` without four digits behind it, which Java refuses too.
+/// A `\u` that is not followed by four hex digits. Java rejects it too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadEscape {
     /// The line of the entry, counted from 1.
@@ -40,10 +40,10 @@ impl std::fmt::Display for BadEscape {
 
 impl std::error::Error for BadEscape {}
 
-/// Every entry in order; a key that stands twice is there twice, and the later one counts.
+/// Returns all entries in order. A duplicate key is returned twice, and the later entry wins.
 ///
 /// # Errors
-/// An escape that means nothing.
+/// The text has an invalid escape.
 pub fn parse(text: &str) -> Result<Vec<Entry>, BadEscape> {
     let mut entries = Vec::new();
     // A byte-order mark is not part of the first key.

@@ -1,7 +1,7 @@
-//! Chance from a seed, for all that must spread and need not be secret.
+//! Seeded random numbers for uses that need no secrecy.
 
-/// SplitMix64 (Steele, Lea and Flood, 2014): a stream of numbers that its seed fixes, the same on every
-/// machine. Good enough to spread clients, elections and records; no secret can rest on it.
+/// SplitMix64 (Steele, Lea and Flood, 2014): a random number generator that gives the same sequence for a seed on every
+/// machine. Good enough to randomise clients, elections and records, but not cryptographically secure.
 ///
 /// ```
 /// let mut random = headwater_types::SplitMix64::new(0);
@@ -12,18 +12,18 @@
 pub struct SplitMix64(u64);
 
 impl SplitMix64 {
-    /// The stream of a seed.
+    /// Creates a generator from a seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The next number; none comes twice in 2^64.
+    /// The next number. No number repeats within 2^64 draws.
     pub fn draw(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
         Self::mix(self.0)
     }
 
-    /// Spreads the bits of a number over all of another; different ones stay different.
+    /// Scrambles the bits of a number. Different inputs give different outputs.
     pub fn mix(value: u64) -> u64 {
         let mut z = value;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

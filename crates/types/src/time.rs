@@ -1,6 +1,6 @@
 //! Time as an input: cores own no clock.
 
-/// What the shell's clocks said when it handed something in.
+/// The shell's clock readings at the time of an input.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Now {
     /// Milliseconds since 1970 by the wall clock: for record timestamps and retention.

@@ -1,4 +1,4 @@
-//! 128-bit ids in Kafka's own spelling: URL-safe base64 without padding.
+//! 128-bit ids in Kafka's text format: URL-safe base64 without padding.
 
 use std::fmt;
 use std::str::FromStr;
@@ -15,10 +15,10 @@ pub struct Uuid(pub [u8; 16]);
 /// The identity of a topic; never used again after its deletion.
 pub type TopicId = Uuid;
 
-/// The identity of a log folder (KIP-858).
+/// The id of a log directory (KIP-858).
 pub type DirectoryId = Uuid;
 
-/// A text that is no id.
+/// The text is not a valid id.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UuidParseError {
     text: String,
@@ -36,7 +36,7 @@ impl Uuid {
     /// All bits zero: "no id" in Kafka's protocol.
     pub const ZERO: Uuid = Uuid([0; 16]);
 
-    /// In place of a log folder's id: the replica's records are lost (KIP-858).
+    /// A special log directory id: the replica's records are lost (KIP-858).
     pub const LOST: Uuid = Uuid(1u128.to_be_bytes());
 
     /// An id of random bits in the layout of a version-4 UUID, from 16 random bytes that the

@@ -1,4 +1,4 @@
-//! Java's text of numbers and its hashes, where stored or sent bytes must be the same as Java's.
+//! Java's number formatting and hash codes, for stored or sent bytes that must match Java's.
 
 use std::fmt::{Debug, UpperExp};
 use std::io::Write;
@@ -70,7 +70,7 @@ mod tests {
     fn hashes_are_javas() {
         assert_eq!(hash("polygenelubricants"), i32::MIN);
         assert_eq!(hash("billing"), -109_829_509);
-        // A letter beyond 16 bits counts as two.
+        // A character beyond 16 bits counts as two UTF-16 units.
         assert_eq!(hash("\u{1f600}"), 0xd83d * 31 + 0xde00);
     }
 }
