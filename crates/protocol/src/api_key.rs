@@ -1,4 +1,4 @@
-//! The numbers of the APIs and what goes with them; the table itself is generated.
+//! API keys and their versions. The table itself is generated.
 
 /// Declares [`ApiKey`](crate::ApiKey) from the generated table.
 macro_rules! api_keys {
@@ -20,7 +20,7 @@ macro_rules! api_keys {
             /// Every API, in numeric order.
             pub const ALL: &'static [ApiKey] = &[$(ApiKey::$key,)*];
 
-            /// The API behind a number, or `None` where there is none.
+            /// The API with this number, or `None` if it is unknown.
             pub const fn from_code(code: i16) -> Option<ApiKey> {
                 match code { $($number => Some(ApiKey::$key),)* _ => None }
             }

@@ -1,7 +1,7 @@
-//! What Headwater tells beyond Kafka's schemas: tagged fields of its own in Kafka's messages.
+//! Headwater's extensions to Kafka's schemas: its own tagged fields in Kafka's messages.
 //!
-//! Whoever does not know a tag skips the field (KIP-482), so foreign clients never notice. The tags
-//! are far above those that Kafka gives, and only flexible versions carry them.
+//! A reader skips fields with unknown tags (KIP-482), so other clients are unaffected. The tags are far above those
+//! that Kafka assigns, and only flexible versions carry them.
 
 #[doc(hidden)]
 pub mod mirror;
@@ -25,12 +25,11 @@ pub struct Compaction {
     pub clean_end: i64,
     /// Bytes before it.
     pub clean_bytes: u64,
-    /// Bytes behind it that could be compacted now.
+    /// Bytes after it that could be compacted now.
     pub dirty_bytes: u64,
-    /// When a compaction ended last, in ms since the epoch; `None` where the broker has seen none
-    /// since its start.
+    /// When the last compaction finished, in ms since the epoch; `None` if none has finished since the broker started.
     pub last_ms: Option<i64>,
-    /// Whether it has failed for good.
+    /// Whether compaction has failed permanently.
     pub is_uncleanable: bool,
 }
 
@@ -55,13 +54,13 @@ impl Compaction {
         }
         writer.i64(self.last_ms.unwrap_or(-1));
         writer.bool(self.is_uncleanable);
-        // So few bytes always fit.
+        // A value this small always fits.
         if let Ok(bytes) = writer.into_bytes() {
             fields.insert(COMPACTION_TAG, bytes);
         }
     }
 
-    /// Finds it among the fields of a partition; `None` where the broker does not tell it.
+    /// Reads it from a partition's tagged fields; `None` if the broker did not send it.
     pub fn find_in(fields: &TaggedFields) -> Option<Self> {
         let mut reader = Reader::new(fields.get(COMPACTION_TAG)?.clone());
         let clean_end = reader.i64().ok()?;
@@ -69,7 +68,7 @@ impl Compaction {
         let (clean_bytes, dirty_bytes) = (bytes()?, bytes()?);
         let last_ms = Some(reader.i64().ok()?).filter(|ms| *ms >= 0);
         let is_uncleanable = reader.bool().ok()?;
-        // Newer brokers may say more.
+        // Newer brokers may append more fields.
         Some(Self { clean_end, clean_bytes, dirty_bytes, last_ms, is_uncleanable })
     }
 }
@@ -78,7 +77,7 @@ impl Compaction {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct WaitingProducer {
-    /// As the producer has named itself.
+    /// The producer's `client.id`.
     pub client_id: String,
     /// Where it connects from.
     pub address: String,
@@ -92,7 +91,7 @@ impl WaitingProducer {
     /// The first version of DescribeLogDirs that can carry them.
     pub const FROM_VERSION: i16 = 2;
 
-    /// One with these fields.
+    /// Creates an entry from its fields.
     pub fn new(client_id: String, address: String, request_bytes: u64, wait_us: u64) -> Self {
         Self { client_id, address, request_bytes, wait_us }
     }

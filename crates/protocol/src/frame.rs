@@ -9,8 +9,7 @@ pub const PREFIX_BYTES: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FrameLen(usize);
 
-/// A length that no frame has. The connection must be closed: where the next frame begins is
-/// unknown.
+/// An invalid frame length. The connection must be closed, because the start of the next frame is unknown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum FrameError {
     /// Below zero.

@@ -1,4 +1,4 @@
-//! What stands before a request and before a response, and both in one go.
+//! Request and response headers, and helpers that encode or decode a header together with its body.
 
 use crate::wire::{DecodeError, EncodeError, Reader, Str, TaggedFields, Writer};
 use crate::{ApiKey, Message, Request};
@@ -12,7 +12,7 @@ pub struct RequestHeader {
     pub api_version: i16,
     /// Chosen by the client; the response carries it.
     pub correlation_id: i32,
-    /// The client's name of itself.
+    /// The client's `client.id`.
     pub client_id: Option<Str>,
     /// Tagged fields, of which none is defined yet.
     pub unknown_tagged_fields: TaggedFields,
@@ -21,13 +21,13 @@ pub struct RequestHeader {
 impl RequestHeader {
     /// Reads a header.
     ///
-    /// Of an API or version that is unknown only the part is read that all headers share: the
-    /// bytes behind it mean nothing then. So an `ApiVersions` request from the future can be
-    /// answered (KIP-511), and anything else be refused by name.
+    /// For an unknown API or version, this reads only the fields that all headers share, and the remaining bytes are
+    /// meaningless. That lets the broker answer a newer `ApiVersions` request (KIP-511), and name the API when it
+    /// rejects any other.
     ///
     /// # Errors
     ///
-    /// The bytes are no header.
+    /// The header is malformed.
     pub fn decode(r: &mut Reader) -> Result<Self, DecodeError> {
         let api_key = r.i16()?;
         let api_version = r.i16()?;
@@ -47,8 +47,7 @@ impl RequestHeader {
     ///
     /// # Errors
     ///
-    /// The client id is longer than 32767 bytes, or there are tagged fields where there can be
-    /// none.
+    /// The client id is longer than 32767 bytes, or tagged fields are set in a version that has none.
     pub fn encode(&self, w: &mut Writer) -> Result<(), EncodeError> {
         w.i16(self.api_key);
         w.i16(self.api_version);
@@ -65,7 +64,7 @@ impl RequestHeader {
 /// The header of a response.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ResponseHeader {
-    /// The one of the request.
+    /// The request's correlation id.
     pub correlation_id: i32,
     /// Tagged fields, of which none is defined yet.
     pub unknown_tagged_fields: TaggedFields,
@@ -76,7 +75,7 @@ impl ResponseHeader {
     ///
     /// # Errors
     ///
-    /// The bytes are no header.
+    /// The header is malformed.
     pub fn decode(r: &mut Reader, header_version: i16) -> Result<Self, DecodeError> {
         let correlation_id = r.i32()?;
         r.set_flexible(header_version >= 1);
@@ -87,7 +86,7 @@ impl ResponseHeader {
     ///
     /// # Errors
     ///
-    /// There are tagged fields where there can be none.
+    /// Tagged fields are set in a version that has none.
     pub fn encode(&self, w: &mut Writer, header_version: i16) -> Result<(), EncodeError> {
         w.i32(self.correlation_id);
         w.set_flexible(header_version >= 1);

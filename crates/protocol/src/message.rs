@@ -1,4 +1,4 @@
-//! What every message can do, and what makes a message a request.
+//! The traits of messages and requests.
 
 use crate::ApiKey;
 use crate::wire::{Body, DecodeError, EncodeError, Reader, Str, Writer};
@@ -16,20 +16,20 @@ pub trait Message: Sized + Default {
     /// The first version with compact lengths and tagged fields (KIP-482).
     const FLEXIBLE_FROM: Option<i16>;
 
-    /// Reads the message. Bytes may be left behind it: [`Reader::finish`] tells.
+    /// Reads the message. Use [`Reader::finish`] to check for trailing bytes.
     ///
     /// # Errors
     ///
-    /// The bytes are no such message, or would cost more memory than the reader allows: the
-    /// connection that they came from is of no use any longer.
+    /// The message is malformed, or needs more memory than the reader allows. The connection that it came from is then
+    /// unusable.
     fn decode(r: &mut Reader, version: i16) -> Result<Self, DecodeError>;
 
     /// Writes the message.
     ///
     /// # Errors
     ///
-    /// The version does not exist, or cannot carry a value that is set: choose another version,
-    /// or other values. What was written is of no use then.
+    /// The version does not exist, or cannot carry a value that is set. Discard the partial output, and choose another
+    /// version or other values.
     fn encode(&self, w: &mut Writer, version: i16) -> Result<(), EncodeError>;
 
     /// How long a response asks the client to send nothing. 0 for a message without such a field.
@@ -38,7 +38,7 @@ pub trait Message: Sized + Default {
     }
 }
 
-/// A message that asks for something.
+/// A request message.
 pub trait Request: Message {
     /// The API.
     const KEY: ApiKey;
@@ -49,15 +49,14 @@ pub trait Request: Message {
     /// The first version with compact lengths and tagged fields.
     const FLEXIBLE_FROM: Option<i16> = <Self as Message>::FLEXIBLE_FROM;
 
-    /// What answers it, at the same version.
+    /// The response type, which uses the same version.
     type Response: Message;
 }
 
-/// A request that can be refused as a whole.
+/// A request that can be rejected as a whole.
 pub trait Refuse: Request {
-    /// The answer to a request of which nothing was done. As in Kafka, each topic, partition or other
-    /// item that the request names has the error, or else the response itself. The message goes with
-    /// the error where the API has room for one.
+    /// The response that rejects the whole request. As in Kafka, the error is set on each topic, partition or other
+    /// item in the request, or else on the response itself. The message is included if the API has a field for it.
     fn refused(&self, error: ErrorCode, message: Option<Str>) -> Self::Response;
 }
 
@@ -81,8 +80,8 @@ pub(crate) fn encode<T: Message + Body>(
     message.write(w, version)
 }
 
-/// Makes a generated struct a [`Message`], and a [`Request`] where key and response are named. Fields of
-/// the response behind that say how it refuses the request, see [`refused!`].
+/// Implements [`Message`] for a generated struct, and also [`Request`] if an API key and a response are given. The
+/// response fields that follow define the error response, see [`refused!`].
 macro_rules! message {
     ($name:ident, $versions:expr, $flexible:expr $(; $throttle:ident)?) => {
         impl $crate::Message for $name {
@@ -134,8 +133,8 @@ macro_rules! message {
     };
 }
 
-/// What a field holds where a request is refused. `$from` has the request, or the item of it that is
-/// answered, then the error's code and message.
+/// The value of a response field when a request is rejected. `$from` is a tuple of the request (or the item being
+/// answered), the error code and the error message.
 macro_rules! refused {
     ($from:ident [code]) => {
         $from.1

@@ -1,4 +1,4 @@
-//! Properties of batches: what is built is read back with every codec, and damage is found.
+//! Property tests: batches round-trip with every codec, and corruption is detected.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 #![cfg(all(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd"))]
@@ -112,7 +112,7 @@ proptest! {
     fn any_flipped_bit_is_found(plans in vec(plan(), 1..4), at in any::<prop::sample::Index>(), bit in 0..8) {
         let batch = build(&plans, BatchOptions::default());
         let mut bytes = batch.bytes().to_vec();
-        // Base offset and leader epoch are the log's, and not covered.
+        // The CRC does not cover the base offset and leader epoch, which the log assigns.
         let at = 16 + at.index(bytes.len() - 16);
         bytes[at] ^= 1u8 << bit;
         prop_assert!(revalidated(&Bytes::from(bytes)).is_err());
@@ -120,7 +120,7 @@ proptest! {
 
     #[test]
     fn lying_records_end_in_an_error(plans in vec(plan(), 1..6), codec in codec(), noise in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4)) {
-        // A right CRC over damaged records: nothing may panic, and no walk may go on for ever.
+        // Damaged records with a valid CRC must not cause a panic or an endless iteration.
         let batch = build(&plans, BatchOptions { compression: codec.into(), ..Default::default() });
         let mut bytes = batch.bytes().to_vec();
         for (at, byte) in noise {

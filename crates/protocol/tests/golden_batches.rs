@@ -1,5 +1,5 @@
-//! Batches that foreign clients produced to Apache Kafka 4.3.1, as they lay in its log, and
-//! messages of the formats 0 and 1 by kafka-python.
+//! Batches that other clients produced to Apache Kafka 4.3.1, copied from its log, and messages of formats 0 and 1 from
+//! kafka-python.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::indexing_slicing)]
 #![cfg(all(feature = "gzip", feature = "snappy", feature = "lz4", feature = "zstd"))]
@@ -126,7 +126,7 @@ fn transactions_end_with_markers() {
         kinds,
         [(false, 0, None), (true, -1, Some(true)), (false, 3, None), (true, -1, Some(false)),]
     );
-    // The coordinator's markers, made again.
+    // Rebuild the coordinator's marker and compare the bytes.
     let header = batches[1].header();
     let record = &records_of(&batches[1])[0];
     let again = EndTransactionMarker::from_record(record)
@@ -154,7 +154,7 @@ fn messages_of_old_formats_are_read() {
             .map(|r| (r.offset.0, r.timestamp, text(&r.key).to_owned(), r.value.is_some()))
             .collect();
         let time = |n: i64| if magic == 0 { -1 } else { 1_700_000_000_000 + n };
-        // Whole sets have the offset of their last message, 0 as producers send it.
+        // A compressed message set carries the offset of its last message, which producers send as 0.
         let base = if magic == 1 && codec != "none" { -2 } else { 0 };
         assert_eq!(
             seen,

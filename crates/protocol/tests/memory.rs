@@ -1,4 +1,4 @@
-//! What decoding may cost, counted by the allocator: every allocation counts, freed or not.
+//! Checks the memory bounds of decoding with a counting allocator. Freed allocations count too.
 //!
 //! One test, so that no other thread allocates meanwhile.
 
@@ -20,11 +20,10 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 /// Buffers of fixed size that a decoder may have besides its output: LZ4 has blocks of 4 MiB.
 const DECODER_BYTES: usize = 13 << 20;
 
-/// What a scan may allocate for a batch, whatever that decompresses to: the state of gzip, and the
-/// window of Zstandard.
+/// The allocation limit for scanning a batch of any size. It covers gzip's state and Zstandard's window.
 const SCAN_BYTES: usize = 9 << 20;
 
-/// Bytes allocated while `work` runs, growth included; and what it gave.
+/// Runs `work`, and returns the bytes allocated (including reallocations) and its result.
 fn allocated<T>(work: impl FnOnce() -> T) -> (usize, T) {
     let region = Region::new(ALLOCATOR);
     let result = work();
@@ -63,8 +62,8 @@ fn memory_is_bounded() {
 }
 
 fn hostile_frames() {
-    // Every frame claims as much as it can: all ones, all twos (a single element or letter each),
-    // huge classic counts, and noise.
+    // Frames that try to maximise allocation: all ones, all twos (one element or character each), huge non-compact
+    // counts, and random bytes.
     let mut state = 1u64;
     let mut noise = |limit: u64| {
         let mut byte = || {
@@ -83,7 +82,7 @@ fn hostile_frames() {
         Bytes::from([0xff, 0xff, 3, 1].repeat(20_000)),
     ];
     frames.extend([2, 3, 4, 16, 256].map(&mut noise));
-    // An array that fills the frame, in its length and in twice its length.
+    // Array counts of about the frame's length, and of twice that.
     for claimed in [99_990u32, 199_980] {
         let mut frame = vec![0; 100_000];
         frame[..4].copy_from_slice(&claimed.to_be_bytes());

@@ -1,13 +1,14 @@
-//! The numbers and words in the messages of the API `Mirror`.
+//! The constants in the messages of the `Mirror` API.
 
 /// The values of `MirrorRequest::action`.
 pub mod action {
-    /// Tells of one mirror, or without a name of all. Each broker adds the partitions that it leads and its own findings.
+    /// Describes one mirror, or all mirrors if no name is given. Each broker adds the partitions that it leads and its
+    /// own findings.
     pub const DESCRIBE: i8 = 0;
-    /// Tells which of the named topics are or were mirrored. It needs only DESCRIBE on them.
-    /// Without names it tells of any one such topic.
+    /// Reports which of the named topics are or were mirrored. It needs only DESCRIBE on them. Without names, it
+    /// returns any one such topic.
     pub const DESCRIBE_TOPICS: i8 = 1;
-    /// Tells what `CREATE` would copy, and what is in the way.
+    /// Reports what `CREATE` would copy, and what would block it.
     pub const CHECK: i8 = 2;
     pub const CREATE: i8 = 3;
     pub const ALTER: i8 = 4;

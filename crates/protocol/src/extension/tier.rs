@@ -1,4 +1,4 @@
-//! The numbers in the API Tier.
+//! The constants of the `Tier` API.
 
 /// The values of a request's `action`.
 pub mod action {

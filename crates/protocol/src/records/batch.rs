@@ -1,4 +1,4 @@
-//! Batches that are proven, and batches that have their place in a log.
+//! Validated batches, and batches that have been assigned offsets in a log.
 
 use super::iter::BatchRecords;
 use super::scan::Bounds;
@@ -6,8 +6,8 @@ use super::{BatchError, BatchHeader, Codec, HEADER_BYTES, TimestampType, decompr
 use bytes::{Bytes, BytesMut};
 use headwater_types::{LeaderEpoch, Offset};
 
-/// Bytes at the begin of a batch that depend on its place: base offset, length and leader epoch.
-/// The CRC covers none of them.
+/// The size of the batch prefix that is rewritten on append: base offset, length and leader epoch. The CRC covers none
+/// of them.
 pub const PLACE_BYTES: usize = 16;
 
 /// A batch whose CRC and header were checked, or that was built here.
@@ -29,7 +29,7 @@ impl PartialEq for ValidBatch {
 /// `rest`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AppendedBatch {
-    /// The header, with its place.
+    /// The header, with the assigned base offset and leader epoch.
     pub header: BatchHeader,
     /// Base offset, length and leader epoch.
     pub prefix: [u8; PLACE_BYTES],
@@ -37,13 +37,12 @@ pub struct AppendedBatch {
     pub rest: Bytes,
 }
 
-/// What a walk through all records of a batch finds.
+/// The result of scanning all records of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordsSummary {
-    /// Records.
+    /// The number of records.
     pub records: usize,
-    /// The largest timestamp, in ms; that of the batch with log-append time, -1 where no
-    /// record has any.
+    /// The largest timestamp, in ms. With log-append time it is the batch's timestamp; -1 if no record has one.
     pub max_timestamp: i64,
     /// Offset of the first record that has the largest timestamp.
     pub offset_of_max_timestamp: Offset,
@@ -54,13 +53,13 @@ pub struct RecordsSummary {
 }
 
 impl ValidBatch {
-    /// Whoever calls this has made or checked the bytes.
+    /// The caller must have built or validated the bytes.
     pub(super) fn proven(header: BatchHeader, bytes: Bytes) -> Self {
         debug_assert_eq!(header.size_bytes(), Some(bytes.len()));
         Self { header, bytes, bounds: None }
     }
 
-    /// What the header says.
+    /// The parsed header.
     pub fn header(&self) -> &BatchHeader {
         &self.header
     }
@@ -82,11 +81,11 @@ impl ValidBatch {
 
     /// The codec of the records.
     pub fn codec(&self) -> Codec {
-        // Proven when the batch was made.
+        // The codec was validated when the batch was created.
         self.header.attributes.codec().unwrap_or_default()
     }
 
-    /// The records as they stand in the batch, compressed or not.
+    /// The raw record bytes, which may be compressed.
     pub fn payload(&self) -> Bytes {
         self.bytes.slice(HEADER_BYTES.min(self.bytes.len())..)
     }
@@ -101,8 +100,8 @@ impl ValidBatch {
         false
     }
 
-    /// Refuses what clients must not send: no records, offsets with gaps or not from 0, control
-    /// records, log-append time, a producer without a sequence.
+    /// Rejects batches that clients must not send: no records, offsets that have gaps or do not start at 0, control
+    /// records, log-append time, or a producer id without a sequence number.
     ///
     /// # Errors
     ///
@@ -132,7 +131,7 @@ impl ValidBatch {
         Ok(())
     }
 
-    /// Gives the batch its place in a log. Record bytes are not copied.
+    /// Assigns the batch its base offset and leader epoch. Record bytes are not copied.
     pub fn with_place(self, base: Offset, epoch: LeaderEpoch) -> AppendedBatch {
         let mut header = self.header;
         header.base_offset = base;
@@ -160,8 +159,8 @@ impl ValidBatch {
         Ok(BatchRecords::new(self.header, records))
     }
 
-    /// Walks through all records and proves them: their number, their offsets and that each is
-    /// whole. Offsets must have no gaps, as in what producers send.
+    /// Scans all records and validates their count, offsets and structure. Offsets must have no gaps, as in a
+    /// producer's batch.
     ///
     /// # Errors
     ///
@@ -177,7 +176,7 @@ impl AppendedBatch {
         PLACE_BYTES + self.rest.len()
     }
 
-    /// The bytes in one piece, which copies them.
+    /// Copies the batch into one contiguous buffer.
     pub fn to_bytes(&self) -> Bytes {
         let mut bytes = BytesMut::with_capacity(self.size_bytes());
         bytes.extend_from_slice(&self.prefix);

@@ -11,14 +11,14 @@ use headwater_types::{LeaderEpoch, Offset, ProducerEpoch, ProducerId};
 /// Length, attributes, timestamp, offset and the key's length, each as long as it can be.
 const FRONT_BYTES_MAX: usize = 5 + 1 + 10 + 5 + 5;
 
-/// What a batch is besides its records. The default is what a producer without idempotence sends.
+/// The settings of a batch. The defaults are those of a non-idempotent producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchOptions {
     /// How the records are compressed.
     pub compression: Compression,
-    /// Offset of the first record; 0 for a broker.
+    /// Offset of the first record; 0 in a batch that is sent to a broker.
     pub base_offset: Offset,
-    /// Epoch of the leader; none for a broker.
+    /// The leader epoch; none in a batch that is sent to a broker.
     pub leader_epoch: LeaderEpoch,
     /// The idempotent producer.
     pub producer: Option<ProducerStamp>,
@@ -26,11 +26,11 @@ pub struct BatchOptions {
     pub transactional: bool,
     /// Whether the records are control records.
     pub control: bool,
-    /// Whose clock the timestamps are of. With log-append time, all records get the largest.
+    /// The timestamp type. With log-append time, all records get the largest timestamp.
     pub timestamp_type: TimestampType,
-    /// From when on compaction may drop the batch's tombstones, in ms.
+    /// The time from which compaction may drop the batch's tombstones, in ms.
     pub delete_horizon_ms: Option<i64>,
-    /// Offset delta of the last record, where compaction removed that.
+    /// The offset delta of the original last record, if compaction removed that record.
     pub last_offset_delta: Option<i32>,
 }
 
@@ -50,14 +50,14 @@ impl Default for BatchOptions {
     }
 }
 
-/// Who wrote a batch, and which of their batches it is.
+/// The producer id, epoch and base sequence of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerStamp {
     /// The producer.
     pub id: ProducerId,
     /// Its epoch.
     pub epoch: ProducerEpoch,
-    /// The first record's number in the producer's count.
+    /// The sequence number of the first record.
     pub base_sequence: i32,
 }
 
@@ -66,9 +66,9 @@ pub struct ProducerStamp {
 pub struct NewRecord<'a> {
     /// Its time in ms.
     pub timestamp: i64,
-    /// What it is about.
+    /// Its key.
     pub key: Option<&'a [u8]>,
-    /// What it says.
+    /// Its value.
     pub value: Option<&'a [u8]>,
     /// Its headers.
     pub headers: &'a [RecordHeader<'a>],
@@ -110,7 +110,7 @@ impl BatchBuilder {
         Self::with_buffer(options, BytesMut::with_capacity(capacity_bytes.max(HEADER_BYTES)))
     }
 
-    /// An empty batch in memory that was used before; what is in it is forgotten.
+    /// An empty batch that reuses `buffer` and discards its contents.
     pub fn with_buffer(options: BatchOptions, mut buffer: BytesMut) -> Self {
         buffer.clear();
         buffer.put_bytes(0, HEADER_BYTES);
@@ -124,7 +124,7 @@ impl BatchBuilder {
         }
     }
 
-    /// Says whose batch it is, for producers that number their batches when they send them.
+    /// Sets the producer id, epoch and sequence, for producers that assign sequence numbers at send time.
     pub fn set_producer(&mut self, producer: Option<ProducerStamp>) {
         self.options.producer = producer;
     }
@@ -144,7 +144,7 @@ impl BatchBuilder {
         self.buffer.len()
     }
 
-    /// Bytes that [`BatchBuilder::size_bytes`] may have at most once the record was added.
+    /// An upper bound of [`BatchBuilder::size_bytes`] after adding the record.
     pub fn size_bytes_with(&self, record: &NewRecord<'_>) -> usize {
         // Length, attributes, deltas, and the lengths of key, value and headers.
         const FRAME_BYTES_MAX: usize = 5 + 1 + 10 + 5 + 3 * 5;
@@ -160,17 +160,17 @@ impl BatchBuilder {
     ///
     /// # Errors
     ///
-    /// The batch would be larger than its length field can say. It is unchanged then.
+    /// The batch would overflow its length field. It is left unchanged.
     pub fn push(&mut self, record: NewRecord<'_>) -> Result<(), BatchError> {
         self.push_at(self.last_offset_delta.wrapping_add(1), record)
     }
 
-    /// Adds a record at an offset of its own, counted from the batch's: what compaction needs.
+    /// Adds a record at the given offset delta. Compaction needs this.
     ///
     /// # Errors
     ///
-    /// The offset is not above that of the last record, or the batch would be larger than its
-    /// length field can say. It is unchanged then.
+    /// The offset is not above that of the last record, or the batch would overflow its length field. It is left
+    /// unchanged.
     pub fn push_at(&mut self, offset_delta: i32, record: NewRecord<'_>) -> Result<(), BatchError> {
         if offset_delta <= self.last_offset_delta {
             let index = self.records();
@@ -193,8 +193,7 @@ impl BatchBuilder {
         for header in record.headers {
             length += nullable_bytes(Some(header.key)) + nullable_bytes(header.value);
         }
-        // What stands in front of the key goes to the buffer in one piece: it is most of the work of
-        // a small record.
+        // Write all fields before the key in one copy, because they are most of the work for a small record.
         let mut front = [0; FRONT_BYTES_MAX];
         let mut room = front.as_mut_slice();
         put_zigzag(&mut room, length as i32);
@@ -216,8 +215,7 @@ impl BatchBuilder {
         Ok(())
     }
 
-    /// Compresses and seals the batch. One without records is what compaction leaves of a batch
-    /// whose producer must be remembered.
+    /// Compresses and seals the batch. It may be empty: compaction keeps empty batches to preserve producer state.
     ///
     /// # Errors
     ///
@@ -268,7 +266,7 @@ impl BatchBuilder {
     }
 }
 
-/// Makes a batch of a header and records that are compressed as it says.
+/// Builds a batch from a header and records that are already compressed with the header's codec.
 pub(super) fn assemble(header: BatchHeader, payload: &[u8]) -> Result<ValidBatch, BatchError> {
     let mut buffer = BytesMut::with_capacity(HEADER_BYTES + payload.len());
     buffer.put_bytes(0, HEADER_BYTES);
@@ -276,7 +274,7 @@ pub(super) fn assemble(header: BatchHeader, payload: &[u8]) -> Result<ValidBatch
     seal(header, buffer)
 }
 
-/// Puts length and CRC into the header, and the header into its room at the begin of `buffer`.
+/// Sets the header's length and CRC, and writes the header into the space reserved at the start of `buffer`.
 pub(super) fn seal(
     mut header: BatchHeader,
     mut buffer: BytesMut,

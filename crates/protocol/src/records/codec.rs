@@ -21,7 +21,7 @@ pub enum Codec {
     Zstd,
 }
 
-/// A codec, and how hard it tries.
+/// A codec and its compression level.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Compression {
     /// The codec.
@@ -43,7 +43,7 @@ pub enum CompressionError {
         /// The limit.
         limit_bytes: usize,
     },
-    /// The input is nothing that the codec wrote.
+    /// The input is not valid for the codec.
     #[error("damaged: {0}")]
     Damaged(String),
     /// The codec does not know the level.
@@ -57,7 +57,7 @@ pub enum CompressionError {
 }
 
 impl CompressionError {
-    /// The error with the limit of the whole, where a part has met its own.
+    /// Replaces the limit of one part with the overall limit in a `TooLarge` error.
     pub(super) fn with_limit(self, limit_bytes: usize) -> Self {
         match self {
             Self::TooLarge { .. } => Self::TooLarge { limit_bytes },
@@ -70,7 +70,7 @@ impl Codec {
     /// Every codec, in the order of the format's numbers.
     pub const ALL: [Codec; 5] = [Codec::None, Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd];
 
-    /// The codec behind the number in a batch's attributes.
+    /// The codec for the number in a batch's attributes.
     pub const fn from_bits(bits: u8) -> Option<Self> {
         Some(match bits {
             0 => Codec::None,
@@ -155,8 +155,8 @@ pub fn compress(compression: Compression, input: &[u8]) -> Result<Bytes, Compres
     }
 }
 
-/// Decompresses to at most `limit_bytes`. Memory for output is claimed as it is produced, or
-/// where the input proves that it can produce it.
+/// Decompresses to at most `limit_bytes`. Output memory is allocated as it is filled, or up front if the input is large
+/// enough to fill it.
 ///
 /// # Errors
 ///
@@ -180,12 +180,12 @@ pub fn decompress(
         #[allow(unreachable_patterns, reason = "where all codecs are compiled in")]
         other => Err(CompressionError::NotBuilt(other)),
     };
-    // The codecs do not tell how far they came before an error.
+    // On an error, count the full limit, because the codecs do not report how much they decompressed.
     count_decompressed(output.as_ref().map_or(limit_bytes, Bytes::len));
     output
 }
 
-/// Reads to the end, or fails beyond the limit. `guess_bytes` is what the output may well have.
+/// Reads to the end, or fails beyond the limit. `guess_bytes` is the estimated output size.
 #[cfg(any(feature = "gzip", feature = "lz4"))]
 pub(super) fn read_limited(
     reader: impl std::io::Read,

@@ -1,15 +1,15 @@
-//! Control records: what brokers write among the records and applications never see.
+//! Control records, which brokers write to the log and applications never see.
 
 use super::{BatchBuilder, BatchError, BatchOptions, NewRecord, ProducerStamp, Record, ValidBatch};
 use bytes::{Buf, BufMut};
 use headwater_types::{ProducerEpoch, ProducerId};
 
-/// What a control record is about, by its key. Kinds that are not known are skipped by readers.
+/// The type in a control record's key. Readers skip unknown types.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ControlType {
-    /// The producer's transaction ended and does not count.
+    /// The producer's transaction was aborted.
     Abort,
-    /// The producer's transaction ended and counts.
+    /// The producer's transaction was committed.
     Commit,
     /// A new leader of a metadata quorum.
     LeaderChange,
@@ -45,14 +45,14 @@ impl ControlType {
 /// The record that ends a transaction in one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EndTransactionMarker {
-    /// Whether the transaction counts.
+    /// True for a commit, false for an abort.
     pub commit: bool,
-    /// Epoch of the coordinator that decided so.
+    /// The epoch of the coordinator that ended the transaction.
     pub coordinator_epoch: i32,
 }
 
 impl EndTransactionMarker {
-    /// Reads a control record; none where it is something else.
+    /// Parses a control record; `None` if it is not a transaction marker.
     pub fn from_record(record: &Record) -> Option<Self> {
         let commit = match ControlType::from_key(record.key.as_deref()?)? {
             ControlType::Abort => false,
@@ -68,7 +68,7 @@ impl EndTransactionMarker {
     ///
     /// # Errors
     ///
-    /// None that can be thought of: the batch is small and not compressed.
+    /// None in practice, because the batch is small and uncompressed.
     pub fn to_batch(
         self,
         producer: ProducerId,

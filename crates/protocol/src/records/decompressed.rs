@@ -1,5 +1,5 @@
-//! Counts what a thread decompresses. A small batch can decompress to very much, so a caller that takes
-//! many batches at once bounds their work by this count.
+//! Counts the bytes that each thread decompresses. A small batch can expand enormously, so a caller that handles many
+//! batches at once uses this count to bound its work.
 
 use std::cell::Cell;
 
@@ -7,8 +7,8 @@ thread_local! {
     static BYTES: Cell<u64> = const { Cell::new(0) };
 }
 
-/// How many bytes of records this thread has decompressed so far, those of refused batches included. The
-/// difference of two readings says how much was decompressed between them.
+/// The total record bytes that this thread has decompressed, including rejected batches. Subtract two readings to
+/// measure the work between them.
 pub fn decompressed_bytes() -> u64 {
     BYTES.get()
 }

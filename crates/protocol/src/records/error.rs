@@ -1,4 +1,4 @@
-//! What can be wrong with a batch.
+//! Errors of batch validation.
 
 use super::received::LEGACY_BYTES_MIN;
 use super::{Codec, CompressionError, MAGIC};
@@ -6,46 +6,46 @@ use crate::wire::DecodeError;
 use headwater_types::ErrorCode;
 use thiserror::Error;
 
-/// Why bytes are no valid batch.
+/// Why a batch is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum BatchError {
     /// Fewer bytes than the smallest batch has.
     #[error("{bytes} bytes are too few for a batch")]
     TooShort {
-        /// Bytes there.
+        /// The number of bytes present.
         bytes: usize,
     },
-    /// The batch claims another length than it can have.
+    /// The batch's length field is impossible or does not match its bytes.
     #[error("a batch of {claimed_bytes} bytes where {present_bytes} are there")]
     Length {
-        /// Bytes claimed, those before and of the length field included; may be negative.
+        /// The declared size, including the base offset and the length field. It may be negative.
         claimed_bytes: i64,
-        /// Bytes there.
+        /// The number of bytes present.
         present_bytes: usize,
     },
     /// The batch is larger than allowed.
     #[error("a batch of {bytes} bytes where {limit_bytes} are allowed")]
     TooLarge {
-        /// Bytes of the batch, all included.
+        /// The total size of the batch.
         bytes: usize,
         /// The limit.
         limit_bytes: usize,
     },
-    /// The format is another one than asked for.
+    /// The batch has an unexpected format version.
     #[error("magic {found} where {expected} is expected")]
     Magic {
         /// Magic byte of the batch.
         found: i8,
-        /// Magic byte that could be used here.
+        /// The expected magic byte.
         expected: i8,
     },
     /// The checksum differs: bytes were damaged.
     #[error("CRC {computed:#010x} where the batch says {stored:#010x}")]
     Crc {
-        /// As the batch says.
+        /// The CRC in the header.
         stored: u32,
-        /// As its bytes say.
+        /// The CRC computed from the bytes.
         computed: u32,
     },
     /// Offsets and count of the header contradict each other.
@@ -65,11 +65,11 @@ pub enum BatchError {
     /// A producer's batch with a producer id but no sequence, or with half of a producer's state.
     #[error("producer {producer_id} epoch {producer_epoch} sequence {base_sequence}")]
     Producer {
-        /// As the batch says.
+        /// The producer id in the header.
         producer_id: i64,
-        /// As the batch says.
+        /// The producer epoch in the header.
         producer_epoch: i16,
-        /// As the batch says.
+        /// The base sequence in the header.
         base_sequence: i32,
     },
     /// A batch from a client that holds control records.
@@ -83,7 +83,7 @@ pub enum BatchError {
     Compression {
         /// The codec.
         codec: Codec,
-        /// What went wrong.
+        /// The cause.
         source: CompressionError,
     },
     /// A record is damaged.
@@ -91,10 +91,10 @@ pub enum BatchError {
     Record {
         /// Which one, counted from 0.
         index: usize,
-        /// What went wrong.
+        /// The cause.
         source: DecodeError,
     },
-    /// The records end elsewhere than the header says.
+    /// The number of records differs from the header's count.
     #[error("{found} records where the header says {claimed}")]
     RecordsCount {
         /// Records found.
@@ -119,7 +119,7 @@ impl BatchError {
         match self {
             Self::Crc { .. } => ErrorCode::CorruptMessage,
             Self::Magic { found, .. } if !(0..=MAGIC).contains(found) => ErrorCode::CorruptMessage,
-            // Kafka finds no batch where its end is missing.
+            // Kafka treats a truncated batch as no batch at all.
             Self::Length { claimed_bytes, present_bytes }
                 if *claimed_bytes >= LEGACY_BYTES_MIN as i64
                     && *claimed_bytes > *present_bytes as i64 =>
@@ -129,7 +129,7 @@ impl BatchError {
             Self::Length { .. } => ErrorCode::CorruptMessage,
             Self::TooLarge { .. } => ErrorCode::MessageTooLarge,
             Self::LogAppendTime => ErrorCode::InvalidTimestamp,
-            // As Kafka answers where its codecs fail.
+            // Kafka returns the same error when a codec fails.
             Self::Codec(_) | Self::Compression { .. } => ErrorCode::UnknownServerError,
             Self::TooShort { .. }
             | Self::Magic { .. }

@@ -8,7 +8,7 @@ use flate2::bufread::MultiGzDecoder;
 use flate2::write::GzEncoder;
 use std::io::Write;
 
-/// What Kafka calls -1: the level that zlib thinks best.
+/// zlib's default level, which is -1 in Kafka's settings.
 const LEVEL_DEFAULT: u32 = 6;
 
 pub(super) fn compress(input: &[u8], level: Option<i32>) -> Result<Bytes, CompressionError> {

@@ -1,4 +1,4 @@
-//! The 61 bytes at the begin of a batch of format 2.
+//! The 61-byte header of a format 2 batch.
 
 use super::{BatchError, Codec};
 use bytes::{Buf, BufMut};
@@ -10,7 +10,7 @@ pub const HEADER_BYTES: usize = 61;
 /// Bytes that a batch's length does not count: base offset and the length itself.
 pub const LENGTH_OVERHEAD_BYTES: usize = 12;
 
-/// Where the bytes begin that the CRC covers.
+/// The position of the first byte that the CRC covers.
 pub const CRC_START: usize = 21;
 
 /// The format that has been written since Kafka 0.11.
@@ -46,7 +46,7 @@ impl Attributes {
     ///
     /// # Errors
     ///
-    /// [`BatchError::Codec`] for the numbers that stand for none.
+    /// [`BatchError::Codec`] for an unknown codec number.
     pub fn codec(self) -> Result<Codec, BatchError> {
         let bits = (self.0 & Self::CODEC) as u8;
         Codec::from_bits(bits).ok_or(BatchError::Codec(bits))
@@ -70,18 +70,18 @@ impl Attributes {
         self.0 & Self::CONTROL != 0
     }
 
-    /// Whether the base timestamp says from when on compaction may drop tombstones (KIP-534).
+    /// Whether the base timestamp is the delete horizon, the time from which compaction may drop tombstones (KIP-534).
     pub const fn has_delete_horizon(self) -> bool {
         self.0 & Self::DELETE_HORIZON != 0
     }
 
-    /// The same with another codec.
+    /// A copy with the given codec.
     #[must_use]
     pub const fn with_codec(self, codec: Codec) -> Self {
         Self(self.0 & !Self::CODEC | codec.bits() as i16)
     }
 
-    /// The same with another clock.
+    /// A copy with the given timestamp type.
     #[must_use]
     pub const fn with_timestamp_type(self, kind: TimestampType) -> Self {
         match kind {
@@ -90,31 +90,31 @@ impl Attributes {
         }
     }
 
-    /// The same, in a transaction.
+    /// A copy with the transactional flag set.
     #[must_use]
     pub const fn transactional(self) -> Self {
         Self(self.0 | Self::TRANSACTIONAL)
     }
 
-    /// The same, for control records.
+    /// A copy with the control flag set.
     #[must_use]
     pub const fn control(self) -> Self {
         Self(self.0 | Self::CONTROL)
     }
 
-    /// The same with the delete horizon said to be in the base timestamp.
+    /// A copy with the flag that marks the base timestamp as the delete horizon.
     #[must_use]
     pub const fn with_delete_horizon(self) -> Self {
         Self(self.0 | Self::DELETE_HORIZON)
     }
 }
 
-/// What the first 61 bytes of a batch say.
+/// The parsed 61-byte header of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchHeader {
     /// Offset of the first record; 0 as producers send it.
     pub base_offset: Offset,
-    /// Bytes of the batch behind this field: [`LENGTH_OVERHEAD_BYTES`] less than all of it.
+    /// The number of bytes after this field: the total size minus [`LENGTH_OVERHEAD_BYTES`].
     pub batch_length: i32,
     /// Epoch of the leader that appended the batch.
     pub leader_epoch: LeaderEpoch,
@@ -124,9 +124,9 @@ pub struct BatchHeader {
     pub crc: u32,
     /// Codec and flags.
     pub attributes: Attributes,
-    /// Offset of the last record (be it compacted away), counted from the base offset.
+    /// The last record's offset relative to the base offset, even if compaction has removed that record.
     pub last_offset_delta: i32,
-    /// What the records' timestamps count from, in ms; the first one's, or the delete horizon.
+    /// The base of the records' timestamp deltas, in ms: the first record's timestamp, or the delete horizon.
     pub base_timestamp: i64,
     /// The largest timestamp of a record, in ms, or the time of the append.
     pub max_timestamp: i64,
@@ -134,15 +134,15 @@ pub struct BatchHeader {
     pub producer_id: ProducerId,
     /// Its epoch, or none.
     pub producer_epoch: ProducerEpoch,
-    /// The first record's number in the producer's count, or -1.
+    /// The sequence number of the first record, or -1.
     pub base_sequence: i32,
-    /// Records that are there.
+    /// The number of records in the batch.
     pub records_count: i32,
 }
 
 impl BatchHeader {
-    /// Reads a header. Nothing is checked but that its bytes are there: the format may be another
-    /// one, whose fields mean other things behind the magic byte.
+    /// Reads a header, and checks only that there are enough bytes. In another format version, the fields after the
+    /// magic byte mean something else.
     ///
     /// # Errors
     ///
@@ -188,24 +188,24 @@ impl BatchHeader {
         bytes
     }
 
-    /// Bytes of the whole batch, as the length field says; none where that cannot be.
+    /// The total size according to the length field; `None` if that length is impossible.
     pub fn size_bytes(&self) -> Option<usize> {
         let length = usize::try_from(self.batch_length).ok()?;
         let size = length.checked_add(LENGTH_OVERHEAD_BYTES)?;
         (size >= HEADER_BYTES).then_some(size)
     }
 
-    /// Offset of the last record, be it compacted away.
+    /// Offset of the last record, even if compaction has removed it.
     pub const fn last_offset(&self) -> Offset {
         Offset(self.base_offset.0.wrapping_add(self.last_offset_delta as i64))
     }
 
-    /// The offset behind the batch.
+    /// The first offset after the batch.
     pub const fn end_offset(&self) -> EndOffset {
         EndOffset(self.last_offset().0.wrapping_add(1))
     }
 
-    /// The last record's number in the producer's count, which wraps at 2^31; -1 without one.
+    /// The sequence number of the last record, which wraps at 2^31; -1 if the batch has none.
     pub const fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {
             return -1;
@@ -220,7 +220,7 @@ impl BatchHeader {
         self.producer_id > ProducerId::NONE
     }
 
-    /// From when on compaction may drop the batch's tombstones, in ms, where it was said.
+    /// The time from which compaction may drop the batch's tombstones, in ms, if it is set.
     pub const fn delete_horizon_ms(&self) -> Option<i64> {
         if self.attributes.has_delete_horizon() { Some(self.base_timestamp) } else { None }
     }

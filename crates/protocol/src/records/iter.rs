@@ -6,7 +6,7 @@ use crate::wire::DecodeError;
 use bytes::{Buf, Bytes};
 use headwater_types::Offset;
 
-/// The records of a batch, uncompressed. They are claims still: each is checked when it is read.
+/// The uncompressed records of a batch. They are not validated yet: each is checked when it is read.
 #[derive(Clone, Debug)]
 pub struct BatchRecords {
     header: BatchHeader,
@@ -16,13 +16,13 @@ pub struct BatchRecords {
 /// A record that borrows from its batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordView<'a> {
-    /// Where it stands in the partition.
+    /// Its offset in the partition.
     pub offset: Offset,
-    /// Its time in ms, by the clock that the batch names.
+    /// Its timestamp in ms, of the batch's timestamp type.
     pub timestamp: i64,
-    /// What it is about.
+    /// Its key.
     pub key: Option<&'a [u8]>,
-    /// What it says; null marks a deletion in compacted topics.
+    /// Its value. Null is a tombstone in compacted topics.
     pub value: Option<&'a [u8]>,
     headers_count: usize,
     headers: &'a [u8],
@@ -31,13 +31,13 @@ pub struct RecordView<'a> {
 /// A record that keeps its batch's memory alive.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Record {
-    /// Where it stands in the partition.
+    /// Its offset in the partition.
     pub offset: Offset,
-    /// Its time in ms, by the clock that the batch names.
+    /// Its timestamp in ms, of the batch's timestamp type.
     pub timestamp: i64,
-    /// What it is about.
+    /// Its key.
     pub key: Option<Bytes>,
-    /// What it says; null marks a deletion in compacted topics.
+    /// Its value. Null is a tombstone in compacted topics.
     pub value: Option<Bytes>,
     headers_count: usize,
     headers: Bytes,
@@ -67,14 +67,13 @@ impl BatchRecords {
         &self.bytes
     }
 
-    /// Goes through the records, borrowing.
+    /// Iterates over borrowed records.
     pub fn views(&self) -> RecordViews<'_> {
         let left = usize::try_from(self.header.records_count).unwrap_or(0);
         RecordViews { header: &self.header, rest: &self.bytes, index: 0, left }
     }
 
-    /// Walks through all records and proves them, see
-    /// [`ValidBatch::summarize`](super::ValidBatch::summarize).
+    /// Scans and validates all records, see [`ValidBatch::summarize`](super::ValidBatch::summarize).
     ///
     /// # Errors
     ///
@@ -115,7 +114,7 @@ impl<'a> Iterator for RecordViews<'a> {
 
     fn next(&mut self) -> Option<Self::Item> {
         if self.left == 0 {
-            // More bytes than records: the header lies.
+            // Bytes left after the last record mean that the header's count is wrong.
             if std::mem::take(&mut self.rest).is_empty() {
                 return None;
             }
@@ -139,8 +138,7 @@ impl<'a> Iterator for RecordViews<'a> {
     }
 }
 
-/// Goes through the records of a batch and hands them out for keeps; made by
-/// [`BatchRecords::into_iter`].
+/// An iterator over the owned records of a batch, created by [`BatchRecords::into_iter`].
 #[derive(Clone, Debug)]
 pub struct RecordIter {
     header: BatchHeader,
@@ -167,7 +165,7 @@ impl Iterator for RecordIter {
     }
 }
 
-/// Goes through the records of a batch and may stop anywhere: it owns the batch and lends records.
+/// A resumable cursor that owns a batch and returns borrowed records.
 #[derive(Clone, Debug)]
 pub struct RecordCursor {
     records: BatchRecords,
@@ -195,7 +193,7 @@ impl RecordCursor {
         view
     }
 
-    /// How many records are still to come, as the batch claims; an error may come instead.
+    /// The number of remaining records according to the header. Reading them may still fail.
     pub fn left(&self) -> usize {
         self.left
     }
@@ -222,7 +220,7 @@ impl<'a> RecordView<'a> {
         headers(self.headers_count, self.headers)
     }
 
-    /// The record as one that keeps the memory alive of which it borrows: `bytes`.
+    /// Converts the view into an owned record that shares `bytes`, the buffer that it borrows from.
     fn keep(&self, bytes: &Bytes) -> Record {
         Record {
             offset: self.offset,
@@ -272,7 +270,7 @@ fn take_record<'a>(
     let Fields { timestamp_delta, offset_delta, key, value, headers_count } = fields;
     let timestamp = match header.attributes.timestamp_type() {
         TimestampType::LogAppendTime => header.max_timestamp,
-        // Whatever the base stands for: with a delete horizon, deltas count from that.
+        // Deltas are relative to the base timestamp even when it is the delete horizon.
         TimestampType::CreateTime => header.base_timestamp.wrapping_add(timestamp_delta),
     };
     let offset = Offset(header.base_offset.0.wrapping_add(i64::from(offset_delta)));

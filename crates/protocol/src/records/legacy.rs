@@ -10,7 +10,7 @@ use headwater_types::Offset;
 /// Bytes of offset and size.
 const OVERHEAD_BYTES: usize = 12;
 
-/// Where the bytes begin that the CRC covers.
+/// The position of the first byte that the CRC covers.
 const CRC_START: usize = 16;
 
 /// The flag of format 1 that says log-append time.

@@ -8,10 +8,10 @@ use lz4_flex::block::decompress_into;
 use lz4_flex::frame::{BlockMode, BlockSize, FrameDecoder, FrameEncoder, FrameInfo};
 use std::io::Write;
 
-/// Where the descriptor begins that the header's checksum covers.
+/// The position of the frame descriptor, which the header checksum covers.
 const DESCRIPTOR_AT: usize = 4;
 
-/// What a frame begins with.
+/// The magic number at the start of a frame.
 const MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
 
 // Flags of a frame.
@@ -19,14 +19,14 @@ const VERSION: u8 = 0xc0;
 const VERSION_1: u8 = 0x40;
 const INDEPENDENT_BLOCKS: u8 = 0x20;
 const HAS_BLOCK_CHECKSUMS: u8 = 0x10;
-/// The frame says its content's size in 8 bytes.
+/// The frame has an 8-byte content size field.
 const HAS_CONTENT_SIZE: u8 = 0x08;
 const HAS_CONTENT_CHECKSUM: u8 = 0x04;
 const RESERVED_OR_DICTIONARY: u8 = 0x03;
 
-/// Stands in the place of a block's size behind the last one.
+/// The block size that marks the end of the frame.
 const END_MARK: u32 = 0;
-/// Flag in a block's size: its bytes are plain.
+/// A flag in a block's size field: the block is uncompressed.
 const NOT_COMPRESSED: u32 = 1 << 31;
 
 pub(super) fn compress(input: &[u8]) -> Result<Bytes, CompressionError> {
@@ -51,8 +51,8 @@ pub(super) fn links_blocks(input: &[u8]) -> bool {
     input.get(DESCRIPTOR_AT).is_some_and(|flags| flags & INDEPENDENT_BLOCKS == 0)
 }
 
-/// The blocks of a frame, as Java clients read them: independent ones, and nothing behind the first
-/// frame. A checksum of the whole content is not compared, as in Java.
+/// Reads a frame as Java clients do: it requires independent blocks, ignores everything after the first frame, and does
+/// not verify the content checksum.
 pub(super) struct Blocks<'a> {
     rest: &'a [u8],
     block_bytes_max: usize,

@@ -1,14 +1,14 @@
 //! Record batches: what Produce and Fetch carry, and what logs keep on disk.
 //!
-//! A batch goes through types that say what is known of it. [`ReceivedBatches::parse`] cuts bytes
-//! into [`ReceivedBatch`]es by their lengths alone; [`ReceivedBatch::validate`] proves magic, CRC
-//! and header and gives a [`ValidBatch`]; [`ValidBatch::with_place`] gives it an offset and makes
-//! it an [`AppendedBatch`] without touching its records. Records are read with
-//! [`ValidBatch::records`], checked in passing with [`ValidBatch::scan`]; batches are made by [`BatchBuilder`]. Message sets of before Kafka
-//! 0.11 can be read ([`ReceivedBatch::legacy_records`]), not written.
+//! A batch's type shows how far it has been checked. [`ReceivedBatches::parse`] splits bytes into [`ReceivedBatch`]es
+//! by their lengths alone. [`ReceivedBatch::validate`] checks magic, CRC and header, and returns a [`ValidBatch`].
+//! [`ValidBatch::with_place`] assigns an offset and returns an [`AppendedBatch`] without touching the records.
+//! [`ValidBatch::records`] reads the records, [`ValidBatch::scan`] checks them without keeping them, and
+//! [`BatchBuilder`] builds batches. Message sets from before Kafka 0.11 can be read
+//! ([`ReceivedBatch::legacy_records`]), but not written.
 //!
-//! Nothing here trusts a length: lying payloads end in a [`BatchError`], and decompression stops
-//! at a limit that the caller names.
+//! No length field is trusted: a malformed payload causes a [`BatchError`], and decompression stops at the caller's
+//! limit.
 
 mod batch;
 mod build;

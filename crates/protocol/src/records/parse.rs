@@ -1,11 +1,10 @@
-//! The parser of a single record. It reads a record that lies in memory, and also one that is
-//! decompressed piece by piece.
+//! Parses a single record, either from contiguous memory or from a stream of decompressed pieces.
 
 use crate::wire::{DecodeError, take_zigzag, take_zigzag_long};
 
 /// Where the bytes of a record come from.
 pub(super) trait Source {
-    /// What is left of a key or a value: its bytes, or nothing where they are only stepped over.
+    /// The result of reading a key or value: its bytes, or nothing if the source only skips them.
     type Slice;
     type Error: From<DecodeError>;
 
@@ -46,7 +45,7 @@ pub(super) struct Fields<S> {
 
 /// Reads what follows the length of a record, up to its headers.
 pub(super) fn read_fields<S: Source>(from: &mut S) -> Result<Fields<S::Slice>, S::Error> {
-    // Attributes of a record mean nothing so far.
+    // Skip the record attributes, which are unused so far.
     from.slice(1)?;
     Ok(Fields {
         timestamp_delta: from.zigzag_long()?,
@@ -66,8 +65,7 @@ pub(super) fn read_header<S: Source>(from: &mut S) -> Result<Header<S::Slice>, S
     Ok((key, read_nullable(from)?))
 }
 
-/// Reads a record that lies in memory, without its length. Its headers were checked, and are given as
-/// they stand.
+/// Reads a record from memory, after its length field. The headers are validated and returned as raw bytes.
 pub(super) fn read_record(mut record: &[u8]) -> Result<(Fields<&[u8]>, &[u8]), DecodeError> {
     let fields = read_fields(&mut record)?;
     let headers = record;

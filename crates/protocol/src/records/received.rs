@@ -4,13 +4,13 @@ use super::{BatchError, BatchHeader, HEADER_BYTES, LENGTH_OVERHEAD_BYTES, MAGIC,
 use super::{CRC_START, crc32c};
 use bytes::Bytes;
 
-/// Where the magic byte stands, in every format.
+/// The position of the magic byte, which is the same in every format.
 const MAGIC_AT: usize = 16;
 
 /// Bytes of the smallest message of the formats 0 and 1.
 pub(super) const LEGACY_BYTES_MIN: usize = 26;
 
-/// What batches may be at most.
+/// Size limits for batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BatchLimits {
     /// Bytes of one batch, as `max.message.bytes` counts them: all of them.
@@ -22,7 +22,7 @@ impl BatchLimits {
     pub const NONE: BatchLimits = BatchLimits { batch_bytes_max: usize::MAX };
 }
 
-/// The batches of a `records` field, cut apart.
+/// Splits a `records` field into batches.
 #[derive(Debug)]
 pub struct ReceivedBatches;
 
@@ -31,22 +31,20 @@ pub struct ReceivedBatches;
 pub struct FetchedBatches {
     /// The complete ones.
     pub batches: Vec<ReceivedBatch>,
-    /// Bytes behind them: of the one at the end that did not fit, or damaged.
+    /// The number of trailing bytes, which belong to a truncated or damaged batch.
     pub partial_bytes: usize,
-    /// Why those bytes can never be a batch, if so: their length is impossible, and nothing behind it
-    /// can be found.
+    /// Set if the trailing bytes have an impossible length, so that no later batch can be located.
     pub damage: Option<BatchError>,
 }
 
-/// A batch as it came, or a message of the formats 0 and 1: its length is right, everything else
-/// is a claim.
+/// A received batch, or a message of format 0 or 1. Only its length has been checked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReceivedBatch {
     bytes: Bytes,
 }
 
 impl ReceivedBatches {
-    /// Cuts what a producer or a leader sent: whole batches without anything left over.
+    /// Splits data from a producer or a leader, which must consist of whole batches.
     ///
     /// # Errors
     ///
@@ -75,8 +73,8 @@ impl ReceivedBatches {
         Ok(batches)
     }
 
-    /// Cuts what a broker answered to Fetch: the last batch may be cut short, since brokers fill
-    /// responses to their limit. Those in front of a damaged one are good.
+    /// Splits the records of a Fetch response. The last batch may be truncated, because brokers fill responses to their
+    /// limit. The batches before a damaged one are still returned.
     pub fn parse_fetched(mut bytes: Bytes) -> FetchedBatches {
         let mut batches = Vec::new();
         let damage = loop {
@@ -92,7 +90,7 @@ impl ReceivedBatches {
     }
 }
 
-/// Bytes of the batch that begins here; none where its length is not there yet.
+/// The size of the batch at the start of `bytes`; `None` if its length field is incomplete.
 fn size_at(bytes: &[u8]) -> Result<Option<usize>, BatchError> {
     let Some(&claimed) = bytes.get(8..).and_then(<[u8]>::first_chunk::<4>) else {
         return Ok(None);
@@ -115,7 +113,7 @@ impl ReceivedBatch {
     ///
     /// # Errors
     ///
-    /// The length says otherwise.
+    /// The length field does not match the number of bytes.
     pub fn from_bytes(bytes: Bytes) -> Result<Self, BatchError> {
         let present_bytes = bytes.len();
         match size_at(&bytes)? {
@@ -145,7 +143,7 @@ impl ReceivedBatch {
         self.bytes.get(MAGIC_AT).map_or(-1, |&magic| magic as i8)
     }
 
-    /// The header as it came, proven by nothing.
+    /// The unvalidated header.
     ///
     /// # Errors
     ///
@@ -157,11 +155,11 @@ impl ReceivedBatch {
         }
     }
 
-    /// Proves the batch: format, length, CRC, and that the header does not contradict itself.
-    /// Records are not looked at: [`ValidBatch::summarize`] does that.
+    /// Validates the format, the length, the CRC and the consistency of the header. [`ValidBatch::summarize`] validates
+    /// the records.
     ///
-    /// Offsets may have gaps, as compaction leaves them, and control records are allowed: what
-    /// clients must not send is refused by [`ValidBatch::check_from_client`].
+    /// Offset gaps from compaction and control records are allowed. [`ValidBatch::check_from_client`] rejects what
+    /// clients must not send.
     ///
     /// # Errors
     ///

@@ -1,8 +1,7 @@
-//! What compaction leaves of a batch: some of its records, or none, under the header that it had.
+//! Rewrites a batch for compaction, keeping its header and some or none of its records.
 //!
-//! Offsets, sequences and the producer stay, so that the batch is to its producer what it was. Records
-//! are not taken apart: whole runs of them are copied as they stand, and only a new delete horizon,
-//! from which all timestamps count, has them written anew.
+//! Offsets, sequences and the producer id are kept, so that the producer's state is unaffected. Runs of records are
+//! copied verbatim. They are re-encoded only for a new delete horizon, because all timestamp deltas are relative to it.
 
 use super::build::{assemble, seal};
 use super::iter::BatchRecords;
@@ -17,10 +16,10 @@ use bytes::{BufMut, BytesMut};
 use headwater_types::{LeaderEpoch, Offset};
 use std::ops::Range;
 
-/// Records of a batch that are to stay. It is used again for the next batch.
+/// The records to retain from a batch. It can be reused for the next batch.
 #[derive(Clone, Debug, Default)]
 pub struct Selection {
-    /// Where they stand among the batch's record bytes.
+    /// Their byte ranges within the batch's records.
     runs: Vec<Range<usize>>,
     records_count: i32,
     /// In ms; -1 where there is none.
@@ -28,19 +27,19 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// How many records are to stay.
+    /// The number of selected records.
     pub fn records_count(&self) -> i32 {
         self.records_count
     }
 
-    /// Forgets them.
+    /// Empties the selection.
     pub fn clear(&mut self) {
         self.runs.clear();
         self.records_count = 0;
         self.max_timestamp = -1;
     }
 
-    /// Adds the next record, by its place as [`BatchRecords::walk`] gives it and its timestamp in ms.
+    /// Adds the next record, given its byte range from [`BatchRecords::walk`] and its timestamp in ms.
     pub fn add(&mut self, place: Range<usize>, timestamp: i64) {
         match self.runs.last_mut() {
             Some(last) if last.end == place.start => last.end = place.end,
@@ -52,12 +51,12 @@ impl Selection {
 }
 
 impl BatchRecords {
-    /// Goes through the records until `visit` says false, and proves that their offsets ascend within
-    /// those of the batch: whoever decides by offsets must not be lied to.
+    /// Visits the records until `visit` returns false. Checks that their offsets ascend within the batch's range,
+    /// because callers base decisions on them.
     ///
     /// # Errors
     ///
-    /// The first record that is wrong, or their number.
+    /// A record is invalid, or the record count is wrong.
     pub fn walk(
         &self,
         mut visit: impl FnMut(&RecordView<'_>, Range<usize>) -> bool,
@@ -86,13 +85,12 @@ impl BatchRecords {
 }
 
 impl ValidBatch {
-    /// The batch with those of its `records` that were selected, compressed as it is. With a delete
-    /// horizon it says from when on its tombstones may go (KIP-534); without, what it said before
-    /// stays.
+    /// Rebuilds the batch with only the selected `records` and the same codec. A delete horizon sets the time from
+    /// which its tombstones may be dropped (KIP-534); `None` keeps the existing one.
     ///
     /// # Errors
     ///
-    /// The selection is of other records, or the codec was not compiled in.
+    /// The selection belongs to another batch, or the codec was not compiled in.
     pub fn retained(
         &self,
         records: &BatchRecords,
@@ -104,7 +102,7 @@ impl ValidBatch {
         if header.attributes.timestamp_type() == TimestampType::CreateTime {
             header.max_timestamp = kept.max_timestamp;
         }
-        // What is to be added to each record's timestamp delta.
+        // The amount to add to each record's timestamp delta.
         let mut shift = 0;
         if let Some(horizon_ms) = delete_horizon_ms {
             shift = header.base_timestamp.wrapping_sub(horizon_ms);
@@ -135,11 +133,11 @@ impl ValidBatch {
         }
     }
 
-    /// The batch without records: what is left of one whose producer must be remembered.
+    /// The batch without its records, which compaction keeps to preserve producer state.
     ///
     /// # Errors
     ///
-    /// None that can be thought of: the batch is small.
+    /// None in practice, because the batch is small.
     pub fn emptied(&self) -> Result<ValidBatch, BatchError> {
         let mut header = *self.header();
         header.attributes = header.attributes.with_codec(Codec::None).without_delete_horizon();
@@ -148,12 +146,11 @@ impl ValidBatch {
         assemble(header, &[])
     }
 
-    /// A batch without records that stands for offsets whose batches are gone, from `first` to `last`:
-    /// readers come across them as if they had been there.
+    /// An empty batch that covers the offsets `first` to `last` of removed batches, so that readers advance past them.
     ///
     /// # Errors
     ///
-    /// They are more than a batch can have.
+    /// The offset range does not fit into one batch.
     pub fn placeholder(
         first: Offset,
         last: Offset,
@@ -172,13 +169,13 @@ impl ValidBatch {
 }
 
 impl Attributes {
-    /// The same with an ordinary base timestamp.
+    /// A copy without the delete horizon flag.
     const fn without_delete_horizon(self) -> Self {
         Self(self.0 & !Self::DELETE_HORIZON)
     }
 }
 
-/// Copies records, adding something to each timestamp delta.
+/// Copies records and adds `shift` to each timestamp delta.
 fn put_shifted(to: &mut BytesMut, mut records: &[u8], shift: i64) -> Result<(), DecodeError> {
     while !records.is_empty() {
         let length = take_zigzag(&mut records)?;

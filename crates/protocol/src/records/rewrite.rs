@@ -8,12 +8,12 @@ use super::{
 use bytes::BytesMut;
 
 impl ValidBatch {
-    /// The batch with the broker's clock: all of its records get the time `now_ms`. The records
-    /// themselves stay as they are; readers take the batch's largest timestamp instead.
+    /// Sets log-append time, so that all records get the timestamp `now_ms`. The record bytes do not change, because
+    /// readers use the batch's largest timestamp instead.
     ///
     /// # Errors
     ///
-    /// None that can be thought of: the size does not change.
+    /// None in practice, because the size does not change.
     pub fn with_log_append_time(self, now_ms: i64) -> Result<Self, BatchError> {
         let mut header = *self.header();
         header.attributes = header.attributes.with_timestamp_type(TimestampType::LogAppendTime);
@@ -21,34 +21,34 @@ impl ValidBatch {
         self.with_header(header)
     }
 
-    /// The batch with another largest timestamp, for producers whose header says a wrong one.
+    /// Corrects the header's largest timestamp, which some producers set wrongly.
     ///
     /// # Errors
     ///
-    /// None that can be thought of: the size does not change.
+    /// None in practice, because the size does not change.
     pub fn with_max_timestamp(self, max_timestamp: i64) -> Result<Self, BatchError> {
         let mut header = *self.header();
         header.max_timestamp = max_timestamp;
         self.with_header(header)
     }
 
-    /// The batch with the producer's clock, for producers that claim the broker's.
+    /// Sets the timestamp type to create time, for producers that send log-append time.
     ///
     /// # Errors
     ///
-    /// None that can be thought of: the size does not change.
+    /// None in practice, because the size does not change.
     pub fn with_create_time(self) -> Result<Self, BatchError> {
         let mut header = *self.header();
         header.attributes = header.attributes.with_timestamp_type(TimestampType::CreateTime);
         self.with_header(header)
     }
 
-    /// The batch with another number in its producer's count: what a producer sends again that had
-    /// to begin anew.
+    /// Replaces the producer id, epoch and base sequence, so that a producer can resend the batch after resetting its
+    /// sequence.
     ///
     /// # Errors
     ///
-    /// None that can be thought of: the size does not change.
+    /// None in practice, because the size does not change.
     pub fn with_producer(self, producer: ProducerStamp) -> Result<Self, BatchError> {
         let mut header = *self.header();
         header.producer_id = producer.id;
@@ -58,12 +58,12 @@ impl ValidBatch {
     }
 
     fn with_header(self, header: BatchHeader) -> Result<Self, BatchError> {
-        // In place where nobody else holds the bytes, otherwise a copy.
+        // Modify the bytes in place unless they are shared.
         let buffer = self.into_bytes().try_into_mut();
         seal(header, buffer.unwrap_or_else(|shared| BytesMut::from(shared.as_ref())))
     }
 
-    /// The batch with its records compressed in another way.
+    /// Recompresses the batch's records with `compression`.
     ///
     /// # Errors
     ///
@@ -81,8 +81,8 @@ impl ValidBatch {
 }
 
 impl BatchRecords {
-    /// The batch of these records, compressed in another way. That the records are what the header
-    /// says is for the caller to check, see [`BatchRecords::scan`].
+    /// Builds a batch of these records with `compression`. The caller must check that the records match the header, see
+    /// [`BatchRecords::scan`].
     ///
     /// # Errors
     ///

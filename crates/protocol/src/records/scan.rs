@@ -1,8 +1,8 @@
-//! Checks the records of a batch in passing: how many there are, their offsets, times and keys.
+//! Checks the records of a batch in one streaming pass: their count, offsets, timestamps and keys.
 //!
-//! Nothing is copied or kept. Plain records are read where they lie, compressed ones piece by piece
-//! as they are decompressed, so a batch of any size takes the memory of one piece. Readers that want
-//! keys and values go through [`RecordViews`](super::RecordViews) instead.
+//! Nothing is copied or kept. Uncompressed records are read in place, and compressed ones piece by piece as they are
+//! decompressed, so a batch of any size needs memory for only one piece. Use [`RecordViews`](super::RecordViews) to
+//! read keys and values.
 
 mod schema_ids;
 
@@ -19,14 +19,14 @@ use std::ops::RangeInclusive;
 /// Bytes of the longest varint.
 const VARINT_BYTES_MAX: usize = 10;
 
-/// A record as a check of its batch sees it.
+/// The properties of a record that a scan reports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RecordFacts {
-    /// Its place in the batch, counted from 0.
+    /// Its index in the batch, counted from 0.
     pub index: usize,
-    /// Where it stands in the partition.
+    /// Its offset in the partition.
     pub offset: Offset,
-    /// Its time in ms, by the clock that the batch names.
+    /// Its timestamp in ms, of the batch's timestamp type.
     pub timestamp: i64,
     /// Whether it has a key.
     pub has_key: bool,
@@ -41,8 +41,8 @@ pub(super) struct Bounds {
 }
 
 impl ValidBatch {
-    /// Goes through all records, as [`ValidBatch::summarize`] does, without keeping what is
-    /// decompressed. Of LZ4 frames only those are read that Java clients can read.
+    /// Scans all records like [`ValidBatch::summarize`], without keeping the decompressed data. It accepts only LZ4
+    /// frames that Java clients can read.
     ///
     /// # Errors
     ///
@@ -63,9 +63,10 @@ impl ValidBatch {
         .map_err(|source| BatchError::compression(codec, source))?
     }
 
-    /// The earliest and the latest time of the records, and whether all have keys. `None` unless the batch is sound and
-    /// uncompressed, and its records are plain and have their own times. [`ValidBatch::scan`] reads the others.
-    /// After [`ValidBatch::scan_schema_ids`] the bounds of those are known too.
+    /// The earliest and latest record timestamps, and whether all records have keys. This fast path returns `None`
+    /// unless the batch is valid, uncompressed and uses create time, and its records have no headers and only short
+    /// varints. [`ValidBatch::scan`] reads other batches. After [`ValidBatch::scan_schema_ids`], their bounds are known
+    /// too.
     #[doc(hidden)]
     pub fn plain_bounds(&self) -> Option<(RangeInclusive<i64>, bool)> {
         let bounds = self.bounds.or_else(|| self.scan_plain(|_| ()))?;
@@ -110,12 +111,12 @@ impl BatchRecords {
     }
 }
 
-/// The bytes of a batch's records, as they come.
+/// The record bytes of a batch, delivered in pieces.
 trait Pieces {
     /// Bytes that can be read now.
     fn ready(&self) -> &[u8];
 
-    /// Marks bytes of those that are ready as read.
+    /// Consumes `bytes` of the ready bytes.
     fn pass(&mut self, bytes: usize);
 
     /// Gets more bytes once all were read; false at the end.
@@ -223,7 +224,7 @@ fn scan<P: Pieces>(
     Ok(summary)
 }
 
-/// What a scan looks at in a record.
+/// The fields of a record that a scan needs.
 #[derive(Debug, PartialEq)]
 struct Scanned {
     timestamp_delta: i64,
@@ -238,8 +239,9 @@ impl<S> From<Fields<S>> for Scanned {
     }
 }
 
-/// The record at the front and the bytes behind it, if it is plain: whole, sound, without headers and with short
-/// varints. [`Scanner::record`] takes far more instructions, but reads all others and names their faults.
+/// The fast path: returns the first record and the remaining bytes, if the record is complete and valid, has no headers
+/// and has only short varints. [`Scanner::record`] takes far more instructions, but reads all other records and reports
+/// their errors.
 #[inline(always)]
 fn plain_record(bytes: &[u8]) -> Option<(Fields<&[u8]>, &[u8])> {
     let (length, rest) = short_varint(bytes)?;
@@ -262,16 +264,16 @@ fn plain_record(bytes: &[u8]) -> Option<(Fields<&[u8]>, &[u8])> {
     is_whole.then_some((fields, behind))
 }
 
-/// The bits of the length -1. Those of all negative numbers are odd.
+/// The zigzag encoding of the length -1. All negative numbers have odd encodings.
 const NULL: u32 = 1;
 
-/// Splits behind as many bytes as the bits of a length say.
+/// Splits `bytes` at the zigzag-encoded length `bits`; `None` if it is negative or too large.
 #[inline(always)]
 fn split(bytes: &[u8], bits: u32) -> Option<(&[u8], &[u8])> {
     bytes.split_at_checked(bits as usize >> 1).filter(|_| bits & 1 == 0)
 }
 
-/// The bits of a varint of up to three bytes, and the bytes behind it.
+/// Reads an unsigned varint of up to three bytes, and returns it with the remaining bytes.
 #[inline(always)]
 fn short_varint(bytes: &[u8]) -> Option<(u32, &[u8])> {
     let bits = |byte: &u8| u32::from(byte & 0x7f);
@@ -324,7 +326,8 @@ impl<P: Pieces> Scanner<P> {
         })
     }
 
-    /// The next record without its length, and its size with it, if it lies in one piece. Nearly every record does.
+    /// The next record's body, and its size including the length field, if the current piece holds all of it. That is
+    /// true for nearly every record.
     #[inline(always)]
     fn ready_record(&self) -> Option<(&[u8], usize)> {
         let ready = self.pieces.ready();
@@ -333,7 +336,7 @@ impl<P: Pieces> Scanner<P> {
         Some((behind_length.get(..length)?, ready.len() - behind_length.len() + length))
     }
 
-    /// Lets `read` read a record that lies in several pieces, and checks its length.
+    /// Calls `read` for a record that spans several pieces, and checks its length.
     fn split_record(
         &mut self,
         read: impl FnOnce(&mut Self) -> Result<Scanned, Stop>,

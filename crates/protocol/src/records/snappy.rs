@@ -7,7 +7,7 @@ use super::unpack::{Piece, Unpack, make_room};
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use snap::raw::{Decoder, Encoder, decompress_len};
 
-/// What the framing begins with.
+/// The magic number of snappy-java's framing.
 const MAGIC: [u8; 8] = *b"\x82SNAPPY\0";
 
 /// Bytes of magic, version and oldest compatible version.
@@ -16,7 +16,7 @@ const HEADER_BYTES: usize = 16;
 /// Input of one block, as in snappy-java.
 const BLOCK_BYTES: usize = 32 * 1024;
 
-/// No block grows more than this: the best element turns 3 bytes into 64.
+/// An upper bound of a block's expansion factor: at best, 3 bytes decompress to 64.
 const GROWTH_MAX: usize = 22;
 
 pub(super) fn compress(input: &[u8]) -> Result<Bytes, CompressionError> {
@@ -43,7 +43,7 @@ pub(super) fn decompress(input: &[u8], limit_bytes: usize) -> Result<Bytes, Comp
     Ok(Bytes::from(output))
 }
 
-/// The blocks of either shape.
+/// Iterates over the blocks of raw or framed input.
 pub(super) struct Blocks<'a> {
     rest: &'a [u8],
     is_framed: bool,
@@ -56,12 +56,12 @@ impl<'a> Blocks<'a> {
 
     fn next_block(&mut self) -> Result<Option<&'a [u8]>, CompressionError> {
         if !self.is_framed {
-            // Nothing at all is no block, and damaged: so it is handed out once.
+            // Return raw input once even if it is empty, so that the decoder rejects empty input as damaged.
             let only = std::mem::take(&mut self.rest);
             self.is_framed = true;
             return Ok(Some(only));
         }
-        // Streams may follow upon each other.
+        // Streams may be concatenated.
         while self.rest.starts_with(&MAGIC) {
             self.rest =
                 self.rest.get(HEADER_BYTES..).ok_or_else(|| damaged("the framing is cut short"))?;

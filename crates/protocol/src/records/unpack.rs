@@ -1,4 +1,4 @@
-//! Decompresses a batch piece by piece, for those who look at its records in passing.
+//! Decompresses a batch piece by piece, for callers that scan its records without keeping them.
 //!
 //! Each thread keeps one buffer for the pieces, so that small batches cost no allocation.
 
@@ -6,12 +6,12 @@ use super::decompressed::count_decompressed;
 use super::{Codec, CompressionError};
 use std::cell::Cell;
 
-/// Bytes of a piece, where the codec leaves the choice.
+/// The size of a piece, for codecs that do not dictate one.
 #[cfg(any(feature = "gzip", feature = "zstd"))]
 pub(super) const PIECE_BYTES: usize = 64 * 1024;
 
-/// The largest buffer that a thread keeps for the next batch: the largest block of LZ4, which some
-/// clients announce for every batch. Memory that nothing was written to takes no room.
+/// The largest buffer that a thread keeps for the next batch. This is LZ4's largest block size, which some clients
+/// declare for every batch. Untouched pages use no physical memory.
 const KEPT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 thread_local! {
@@ -21,9 +21,9 @@ thread_local! {
 /// Some decompressed bytes.
 #[derive(Clone, Copy)]
 pub(super) enum Piece<'a> {
-    /// So many at the front of the buffer.
+    /// This many bytes at the start of the buffer.
     Buffered(usize),
-    /// Bytes that stood in the input as they are, because they do not compress.
+    /// A slice of the input that was stored uncompressed because it is incompressible.
     Stored(&'a [u8]),
 }
 
@@ -36,10 +36,10 @@ impl Piece<'_> {
     }
 }
 
-/// A codec that is decompressing.
+/// A streaming decompressor.
 pub(super) trait Unpack<'a> {
-    /// Gives the next piece; an empty one is the end. The codec enlarges `buffer` where it must. A piece
-    /// that claims more than `limit_bytes` is refused.
+    /// Returns the next piece, or an empty one at the end. Enlarges `buffer` if necessary. Rejects a piece that
+    /// declares more than `limit_bytes`.
     fn next_piece(
         &mut self,
         buffer: &mut Vec<u8>,
@@ -55,7 +55,7 @@ pub(super) struct Unpacked<'a, 'input> {
     /// Bytes of the piece that were read.
     from: usize,
     limit_bytes: usize,
-    /// What may still come.
+    /// The remaining part of `limit_bytes`.
     left_bytes: usize,
 }
 
@@ -76,7 +76,7 @@ impl Unpacked<'_, '_> {
     pub fn refill(&mut self) -> Result<bool, CompressionError> {
         let limit_bytes = self.limit_bytes;
         let piece = self.unpack.next_piece(self.buffer, self.left_bytes);
-        // The codecs do not tell how far they came before an error.
+        // On an error, count the whole buffer, because the codecs do not report how much they decompressed.
         count_decompressed(piece.as_ref().map_or(self.buffer.len(), Piece::bytes));
         self.piece = piece.map_err(|error| error.with_limit(limit_bytes))?;
         self.from = 0;
@@ -87,7 +87,7 @@ impl Unpacked<'_, '_> {
     }
 }
 
-/// Lets `read` read what `input` decompresses to, at most `limit_bytes`.
+/// Calls `read` with the decompressed stream of `input`, limited to `limit_bytes`.
 pub(super) fn unpack<T>(
     codec: Codec,
     input: &[u8],
@@ -116,7 +116,7 @@ fn read_from<'input, T>(
     limit_bytes: usize,
     read: impl FnOnce(Unpacked<'_, 'input>) -> T,
 ) -> T {
-    // Taken out, since `read` may decompress something else.
+    // Take the buffer out of the thread-local, because `read` may decompress something else.
     let mut buffer = BUFFER.take();
     let done = read(Unpacked {
         unpack,
@@ -135,7 +135,7 @@ fn read_from<'input, T>(
 /// Makes a buffer large enough.
 pub(super) fn make_room(buffer: &mut Vec<u8>, bytes: usize) {
     if buffer.len() < bytes {
-        // A new one, since growing writes zeros to all of it.
+        // Allocate a new buffer, because resizing would write zeros to all of it.
         *buffer = vec![0; bytes];
     }
 }
@@ -163,7 +163,7 @@ mod tests {
     use lz4_flex::frame::{BlockSize, FrameEncoder, FrameInfo};
     use std::io::Write;
 
-    /// More than a piece of any codec, and each part of it is another one.
+    /// Non-repeating data that is larger than a piece of any codec.
     fn text() -> Vec<u8> {
         (0..200_000u32).flat_map(u32::to_le_bytes).collect()
     }

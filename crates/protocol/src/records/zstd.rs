@@ -1,7 +1,7 @@
 //! Zstandard, by the C library.
 //!
-//! Frames are decompressed in one go into memory whose size the block headers prove, so that no
-//! window has to be kept besides the output and no frame's claim is believed.
+//! Frames are decompressed in one call, into a buffer sized from the block headers. This needs no window besides the
+//! output, and does not trust the frame's declared size.
 
 use super::codec::damaged;
 use super::unpack::{Reading, Unpack};
@@ -16,15 +16,15 @@ use zstd::zstd_safe::DCtx;
 /// Kafka's default.
 const LEVEL_DEFAULT: i32 = 3;
 
-/// The largest window that Java clients accept, 128 MiB. Frames of larger ones are refused, so
-/// that nobody stores what consumers cannot read.
+/// The largest window that Java clients accept, 128 MiB. Frames with larger windows are rejected, so that the broker
+/// never stores data that consumers cannot read.
 const WINDOW_LOG_MAX: u8 = 27;
 
 /// The largest state that a thread keeps for the next batch. Most of it is the window: 2 MiB at the
 /// default level.
 const CONTEXT_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// What a compressed block yields at most.
+/// The largest decompressed size of a block.
 const BLOCK_BYTES_MAX: usize = 128 * 1024;
 
 const FRAME_MAGIC: u32 = 0xfd2f_b528;
@@ -85,12 +85,12 @@ pub(super) fn decompress(input: &[u8], limit_bytes: usize) -> Result<Bytes, Comp
     }
 }
 
-/// Lets `read` read what `input` decompresses to, piece by piece.
+/// Calls `read` with a streaming decompressor for `input`.
 pub(super) fn unpack<T>(
     input: &[u8],
     read: impl FnOnce(&mut dyn Unpack<'_>) -> T,
 ) -> Result<T, CompressionError> {
-    // Taken out, since `read` may decompress something else.
+    // Take the context out of the thread-local, because `read` may decompress something else.
     let known = CONTEXT.take().or_else(DCtx::try_create);
     let mut context = known.ok_or_else(|| damaged("there is no memory to decompress it"))?;
     let done = read(&mut Reading(Decoder::with_context(input, &mut context)));
@@ -100,7 +100,7 @@ pub(super) fn unpack<T>(
     Ok(done)
 }
 
-/// What all frames can yield at most, by their blocks; none where something is no frame.
+/// An upper bound of the decompressed size of all frames, from their block headers; `None` if a frame is malformed.
 fn output_bytes_max(mut input: &[u8]) -> Option<usize> {
     let mut bytes = 0usize;
     while !input.is_empty() {
@@ -117,7 +117,7 @@ fn output_bytes_max(mut input: &[u8]) -> Option<usize> {
     Some(bytes)
 }
 
-/// Steps over a frame behind its magic.
+/// Consumes a frame after its magic number, and returns an upper bound of its decompressed size.
 fn frame_bytes_max(input: &mut &[u8]) -> Option<usize> {
     let descriptor = input.try_get_u8().ok()?;
     let single_segment = descriptor & 0x20 != 0;
@@ -139,7 +139,7 @@ fn frame_bytes_max(input: &mut &[u8]) -> Option<usize> {
     *input = input.get(dictionary_bytes..)?;
     let claimed = match size_bytes {
         0 => u64::MAX,
-        // By definition: two bytes count from 256.
+        // The format stores a two-byte size with an offset of 256.
         2 => input.try_get_uint_le(2).ok()? + 256,
         other => input.try_get_uint_le(other).ok()?,
     };
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn frames_without_a_size_are_read() {
-        // As Java writes them: streamed, with a checksum, here two upon each other.
+        // Java writes frames like this: streamed, with a checksum. The test also concatenates two.
         let text: Vec<u8> = (0..500_000u32).map(|n| (n % 251) as u8).collect();
         let mut encoder = zstd::stream::write::Encoder::new(Vec::new(), 3).unwrap();
         encoder.include_checksum(true).unwrap();

@@ -1,5 +1,5 @@
-//! The same bytes, read and written by the `kafka-protocol` crate: at every version that both
-//! know it must take them whole and give them back unchanged.
+//! Differential tests against the `kafka-protocol` crate. At every version that both support, it must decode all our
+//! bytes and re-encode them unchanged.
 
 use super::noise::{encoded, for_messages};
 use crate::{Message, for_each_api, messages};

@@ -34,7 +34,7 @@ fn the_client_id_is_classic_in_every_header() {
 
 #[test]
 fn unknown_apis_and_versions_have_a_readable_header() {
-    // ApiVersions 99 with a body of the future, and an API that does not exist.
+    // ApiVersions v99 with an unknown body, and an API that does not exist.
     let (header, left) = read_header(b"\0\x12\0\x63\0\0\0\x07\xff\xff\x99\x98\x97");
     assert_eq!((header.api_key, header.api_version, header.correlation_id), (18, 99, 7));
     assert_eq!((header.client_id, left), (None, 3));

@@ -1,4 +1,4 @@
-//! Bytes that no honest peer sends.
+//! Malformed and malicious input.
 
 use crate::messages::fetch::FetchRequest;
 use crate::messages::metadata::MetadataRequest;
@@ -69,7 +69,7 @@ fn a_million_topics_cost_no_more_than_the_caller_allows() {
 fn null_negative_and_trailing_are_named() {
     let fetch =
         |bytes: &'static [u8]| FetchRequest::decode(&mut Reader::new(Bytes::from_static(bytes)), 4);
-    // Topics of -1, then of -2.
+    // The topics array has the length -1, then -2.
     let head = *b"\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\0\xff\xff\xff\xff";
     assert_eq!(fetch(Box::leak(Box::new(head))), Err(DecodeError::Null));
     let mut below = head;
@@ -97,8 +97,7 @@ fn tags_must_ascend() {
 
 #[test]
 fn a_known_tag_must_fill_its_size() {
-    // An empty Fetch of version 12, and its tag 0: the cluster id in three bytes, of which it
-    // takes two.
+    // An empty Fetch v12. Its tag 0, the cluster id, needs two bytes, so a declared size of three is an error.
     let mut frame = vec![0; 25];
     frame.extend([1, 1, 1]);
     let frame_with = |tags: &[u8]| Bytes::from([&frame, tags].concat());

@@ -1,4 +1,4 @@
-//! Random messages: noise that a lenient reader makes sense of.
+//! Generates random messages by decoding random bytes with a lenient reader.
 
 use crate::Message;
 use crate::wire::{Reader, Writer};

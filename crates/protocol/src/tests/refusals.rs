@@ -1,4 +1,4 @@
-//! What answers a request that is refused as a whole.
+//! The responses to requests that are rejected as a whole.
 
 use crate::Refuse;
 use crate::messages::find_coordinator::FindCoordinatorRequest;

@@ -1,4 +1,4 @@
-//! What is written is read back, whole and the same; what is cut short is refused.
+//! Every message round-trips unchanged, and truncated input is rejected.
 
 use super::noise::{encoded, for_messages};
 use crate::messages;

@@ -1,11 +1,11 @@
-//! What can be wrong with a message, in either direction.
+//! Errors of decoding and encoding messages.
 
 use thiserror::Error;
 
-/// Why bytes are no message of the expected kind and version.
+/// Why bytes cannot be decoded as the expected message and version.
 ///
-/// A peer whose bytes give one of these speaks another protocol, or is broken: the connection
-/// cannot be used any longer, since the position in the stream means nothing any more.
+/// The peer speaks another protocol or is broken. The connection is unusable afterwards, because the position in the
+/// stream is lost.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum DecodeError {
@@ -31,13 +31,13 @@ pub enum DecodeError {
     /// A variable-length integer with more bits than its type.
     #[error("a variable-length integer of too many bits")]
     Varint,
-    /// A text that is no UTF-8.
+    /// A string that is not valid UTF-8.
     #[error("a text that is not UTF-8")]
     Utf8,
-    /// Null where the version knows no null.
+    /// Null in a field that is not nullable in this version.
     #[error("null where a value must stand")]
     Null,
-    /// The version is none of the message's.
+    /// The message has no such version.
     #[error("{message} has no version {version}")]
     Version {
         /// The message's name.
@@ -48,10 +48,10 @@ pub enum DecodeError {
     /// Tags out of order, or one of them twice.
     #[error("tag {0} does not follow its predecessor in order")]
     TagOrder(u32),
-    /// A tagged field with more bytes than its value has.
+    /// A tagged field's declared size is larger than its value.
     #[error("tag {0} claims more bytes than its value takes")]
     TagSize(u32),
-    /// The message would need more memory than its frame is allowed to cost.
+    /// Decoding the message would exceed its frame's memory limit.
     #[error("decoding needs more than {limit_bytes} bytes of memory")]
     Memory {
         /// The bound, see [`Reader::with_memory_limit`](super::Reader::with_memory_limit).
@@ -66,7 +66,7 @@ pub enum DecodeError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 #[non_exhaustive]
 pub enum EncodeError {
-    /// The version is none of the message's.
+    /// The message has no such version.
     #[error("{message} has no version {version}")]
     Version {
         /// The message's name.
@@ -74,7 +74,7 @@ pub enum EncodeError {
         /// The version asked for.
         version: i16,
     },
-    /// A field that matters has a value that the version cannot carry.
+    /// A non-ignorable field is set, but this version does not have it.
     #[error("version {version} has no field {field}, which is set")]
     Absent {
         /// The field's name.
@@ -82,10 +82,10 @@ pub enum EncodeError {
         /// The version asked for.
         version: i16,
     },
-    /// Null where the version knows no null.
+    /// Null in a field that is not nullable in this version.
     #[error("null where a value must stand")]
     Null,
-    /// A text, array or frame that is longer than its length field can say.
+    /// A string, array or frame is too long for its length field.
     #[error("{length} is more than the length field holds")]
     TooLong {
         /// The length or count.
@@ -94,7 +94,7 @@ pub enum EncodeError {
     /// An unknown tagged field has the tag of a known one, or the version has no tagged fields.
     #[error("the unknown tagged field {0} cannot be written here")]
     Tag(u32),
-    /// The bytes of record parts outside of memory were asked for.
+    /// The caller requested the message's bytes, but some record parts are not in memory.
     #[error("the message has parts outside of memory")]
     External,
 }

@@ -1,9 +1,9 @@
-//! Reading and writing Kafka's primitive types: the ground that generated messages stand on.
+//! Reads and writes Kafka's primitive types for the generated messages.
 //!
-//! A [`Reader`] hands out slices of the frame it was given and never allocates more than a stated
-//! multiple of it; a [`Writer`] collects the segments of an outgoing frame without copying large
-//! record batches. Whether lengths are compact (flexible versions) is a state of both, set once
-//! for each message, since no message mixes the two. Nothing here may panic on any input.
+//! A [`Reader`] returns slices of its frame, and never allocates more than a fixed multiple of the frame's size. A
+//! [`Writer`] collects the segments of an outgoing frame without copying large record batches. Both have a flag for
+//! compact lengths (flexible versions), which is set once per message because no message mixes the two encodings.
+//! Nothing here may panic on any input.
 
 mod error;
 mod reader;
@@ -24,7 +24,7 @@ pub type Str = bytestring::ByteString;
 
 pub(crate) use varint::{put_zigzag, put_zigzag_long, take_zigzag, take_zigzag_long, zigzag_bytes};
 
-/// A struct of a message: what generated code implements for each.
+/// Generated code implements this for each struct of a message.
 pub(crate) trait Body: Sized {
     /// The fewest bytes that the struct takes on the wire at any version.
     const BYTES_MIN: usize;

@@ -1,4 +1,4 @@
-//! Reads messages off a frame without copying it and within a bound of memory.
+//! Decodes messages from a frame without copying, and with bounded memory.
 
 use super::varint::take_unsigned;
 use super::{Body, DecodeError, Records, Str, TaggedFields};
@@ -8,8 +8,7 @@ use headwater_types::Uuid;
 /// Decoding a frame may allocate this many bytes for each of its bytes, and
 /// [`MEMORY_BASE_BYTES`] besides.
 ///
-/// The smallest text takes one byte on the wire and 32 in memory; whatever costs more than that
-/// per byte is no message that a client would send.
+/// An empty string takes one byte on the wire and 32 in memory. No real client sends a message with a higher ratio.
 pub const MEMORY_FACTOR: usize = 32;
 
 /// Decoding any frame may allocate this many bytes, see [`MEMORY_FACTOR`].
@@ -31,7 +30,7 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// A reader at the begin of `frame`, with a budget of [`MEMORY_FACTOR`] times its length and
+    /// A reader at the start of `frame`, with a memory budget of [`MEMORY_FACTOR`] times its length plus
     /// [`MEMORY_BASE_BYTES`].
     pub fn new(frame: Bytes) -> Self {
         let limit = frame.len().saturating_mul(MEMORY_FACTOR).saturating_add(MEMORY_BASE_BYTES);
@@ -50,8 +49,8 @@ impl Reader {
         }
     }
 
-    /// A reader that makes a message of any bytes: lengths are cut to a few, texts made ASCII, and
-    /// where bytes end zeros follow. Made for tests and fuzzing.
+    /// A reader for tests and fuzzing that decodes any bytes into a message. It keeps lengths small, maps strings to
+    /// ASCII, and reads zeros past the end.
     #[cfg(any(test, feature = "arbitrary"))]
     pub fn lenient(noise: Bytes) -> Self {
         Self { lenient: true, ..Self::with_memory_limit(noise, usize::MAX) }
@@ -184,7 +183,7 @@ impl Reader {
         take_unsigned(&mut self.rest)
     }
 
-    /// Reads a length of two classic bytes, or a compact one; `None` is null.
+    /// Reads a 16-bit length, or a compact one in flexible versions; `None` is null.
     fn short_length(&mut self) -> Result<Option<usize>, DecodeError> {
         if self.is_lenient() {
             return self.lenient_length();
@@ -192,7 +191,7 @@ impl Reader {
         if self.flexible { self.compact_length() } else { signed_length(self.i16()?.into()) }
     }
 
-    /// Reads a length of four classic bytes, or a compact one; `None` is null.
+    /// Reads a 32-bit length, or a compact one in flexible versions; `None` is null.
     fn long_length(&mut self) -> Result<Option<usize>, DecodeError> {
         if self.is_lenient() {
             return self.lenient_length();
@@ -200,7 +199,7 @@ impl Reader {
         if self.flexible { self.compact_length() } else { signed_length(self.i32()?) }
     }
 
-    /// A small length of any byte; null now and then.
+    /// Maps any byte to a small length, or sometimes to null.
     fn lenient_length(&mut self) -> Result<Option<usize>, DecodeError> {
         let [byte] = self.take()?;
         Ok(usize::from(byte % 5).checked_sub(1))
@@ -215,13 +214,13 @@ impl Reader {
         Ok(stored.checked_sub(1).map(|length| length as usize))
     }
 
-    /// Reads a text.
+    /// Reads a string.
     pub fn string(&mut self) -> Result<Str, DecodeError> {
         let text = self.nullable_string()?;
         if self.is_lenient() { Ok(text.unwrap_or_default()) } else { text.ok_or(DecodeError::Null) }
     }
 
-    /// Reads a text that may be null.
+    /// Reads a nullable string.
     pub fn nullable_string(&mut self) -> Result<Option<Str>, DecodeError> {
         let Some(length) = self.short_length()? else { return Ok(None) };
         let bytes = self.take_slice(length)?;
@@ -229,7 +228,7 @@ impl Reader {
         Str::try_from(bytes).map(Some).map_err(|_| DecodeError::Utf8)
     }
 
-    /// Reads a text with a classic length, whatever the version: only `client_id` has one.
+    /// Reads a string with a non-compact length even in flexible versions. Only `client_id` is encoded this way.
     pub(crate) fn classic_nullable_string(&mut self) -> Result<Option<Str>, DecodeError> {
         let flexible = std::mem::replace(&mut self.flexible, false);
         let text = self.nullable_string();
@@ -322,7 +321,7 @@ impl Reader {
         if self.i8()? < 0 { Ok(None) } else { T::read(self, version).map(Some) }
     }
 
-    /// Reads a struct that may be null in a tagged field, where null is spelled in another way.
+    /// Reads a nullable struct in a tagged field, where null is encoded as 0.
     pub(crate) fn nullable_tagged_struct<T: Body>(
         &mut self,
         version: i16,
@@ -330,13 +329,13 @@ impl Reader {
         if self.i8()? == 0 { Ok(None) } else { T::read(self, version).map(Some) }
     }
 
-    /// Reads the tagged fields at the end of a struct that knows none; nothing in classic versions.
+    /// Reads the tagged fields of a struct whose schema defines none. Reads nothing in non-flexible versions.
     pub(crate) fn tagged_fields(&mut self) -> Result<TaggedFields, DecodeError> {
         self.tagged_fields_with(|_, _| Ok(false))
     }
 
-    /// Reads the tagged fields at the end of a struct. `known` reads a field's value and says
-    /// true, or reads nothing and says false: then the field is kept as it is.
+    /// Reads the tagged fields at the end of a struct. `known` either reads a field's value and returns true, or reads
+    /// nothing and returns false, in which case the raw field is kept.
     pub(crate) fn tagged_fields_with(
         &mut self,
         mut known: impl FnMut(&mut Self, u32) -> Result<bool, DecodeError>,
@@ -370,8 +369,8 @@ impl Reader {
                 true if !value.is_empty() => return Err(DecodeError::TagSize(tag)),
                 true => {}
                 false => {
-                    // Twice: a vector that grows may be twice as large as what it holds, and the
-                    // first push makes room for four.
+                    // Charge double, because a growing vector may have twice the capacity that it needs. The first push
+                    // allocates four elements.
                     self.charge(2 * size_of::<(u32, Bytes)>())?;
                     if unknown.is_empty() {
                         self.charge(4 * size_of::<(u32, Bytes)>())?;
@@ -383,7 +382,7 @@ impl Reader {
         Ok(unknown)
     }
 
-    /// Tries tags that messages know, and adds one that none does now and then.
+    /// Reads a random subset of the known tags, and sometimes adds an unknown one.
     fn lenient_tagged_fields(
         &mut self,
         mut known: impl FnMut(&mut Self, u32) -> Result<bool, DecodeError>,

@@ -1,5 +1,4 @@
-//! What a `records` field of Produce or Fetch holds: bytes in memory, or a place where the caller
-//! splices bytes in.
+//! The `records` field of Produce and Fetch: bytes in memory, or placeholders for bytes that the caller splices in.
 
 use bytes::Bytes;
 
@@ -15,9 +14,9 @@ pub struct Records {
 pub enum RecordsPart {
     /// Bytes in memory.
     Memory(Bytes),
-    /// Bytes that the caller sends in this place, as from a file.
+    /// A placeholder for bytes that the caller sends itself, for example from a file.
     External {
-        /// The caller's name for them.
+        /// The caller's id for these bytes.
         token: u32,
         /// Bytes that will be sent.
         length: u32,

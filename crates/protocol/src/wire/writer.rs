@@ -8,7 +8,7 @@ use headwater_types::Uuid;
 /// Record parts of at least this many bytes become a segment of their own instead of being copied.
 pub const SEGMENT_BYTES_MIN: usize = 4096;
 
-/// Bytes of the length at the begin of a frame.
+/// The size of a frame's length prefix.
 const PREFIX_BYTES: usize = 4;
 
 /// A part of an outgoing frame.
@@ -16,9 +16,9 @@ const PREFIX_BYTES: usize = 4;
 pub enum Segment {
     /// Bytes in memory.
     Memory(Bytes),
-    /// Bytes that the caller sends in this place.
+    /// A placeholder for bytes that the caller sends itself.
     External {
-        /// The caller's name for them.
+        /// The caller's id for these bytes.
         token: u32,
         /// Bytes that will be sent.
         length: u32,
@@ -37,15 +37,14 @@ impl Segment {
 
 /// Collects a frame: header, message and record batches.
 ///
-/// Everything but large records goes into one buffer; a cut marks where a segment of its own
-/// comes in between.
+/// Everything except large records goes into one buffer. `cuts` marks where the separate segments are inserted.
 #[derive(Debug)]
 pub struct Writer {
     buffer: BytesMut,
     /// Positions in `buffer` at which a segment is inserted, ascending.
     cuts: Vec<(usize, Segment)>,
     flexible: bool,
-    /// Codes of success that were written.
+    /// How often error code 0 (success) was written.
     successes: u32,
     /// How often each other error code was written.
     errors: Vec<(i16, u32)>,
@@ -70,7 +69,7 @@ impl Writer {
         Self { buffer, cuts: Vec::new(), flexible: false, successes: 0, errors: Vec::new() }
     }
 
-    /// Bytes written so far, without the length at the begin of the frame.
+    /// The bytes written so far, excluding the frame's length prefix.
     pub fn length(&self) -> usize {
         let inserted: usize = self.cuts.iter().map(|(_, segment)| segment.length()).sum();
         self.buffer.len() - PREFIX_BYTES + inserted
@@ -233,14 +232,14 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes a text.
+    /// Writes a string.
     pub fn string(&mut self, value: &str) -> Result<(), EncodeError> {
         self.short_length(Some(value.len()))?;
         self.buffer.extend_from_slice(value.as_bytes());
         Ok(())
     }
 
-    /// Writes a text that may be null.
+    /// Writes a nullable string.
     pub fn nullable_string(&mut self, value: Option<&str>) -> Result<(), EncodeError> {
         match value {
             Some(value) => self.string(value),
@@ -248,7 +247,7 @@ impl Writer {
         }
     }
 
-    /// Writes a text with a classic length, whatever the version: only `client_id` has one.
+    /// Writes a string with a non-compact length even in flexible versions. Only `client_id` is encoded this way.
     pub(crate) fn classic_nullable_string(
         &mut self,
         value: Option<&str>,
@@ -320,7 +319,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Writes the array that stands for null.
+    /// Writes a null array.
     pub(crate) fn null_array(&mut self) -> Result<(), EncodeError> {
         self.long_length(None)
     }
@@ -334,7 +333,7 @@ impl Writer {
         self.array(elements, |w, element| element.write(w, version))
     }
 
-    /// Writes a struct that may be null in a tagged field, where null is spelled in another way.
+    /// Writes a nullable struct in a tagged field, where null is encoded as 0.
     pub(crate) fn nullable_tagged_struct<T: Body>(
         &mut self,
         value: Option<&T>,
@@ -362,8 +361,7 @@ impl Writer {
         }
     }
 
-    /// Writes the tagged fields at the end of a struct that knows none; nothing in classic
-    /// versions.
+    /// Writes the tagged fields of a struct whose schema defines none. Writes nothing in non-flexible versions.
     pub(crate) fn tagged_fields(&mut self, unknown: &TaggedFields) -> Result<(), EncodeError> {
         self.tagged_fields_with(unknown, &[])
     }
@@ -414,7 +412,7 @@ impl Writer {
         tag: u32,
         value: &dyn Fn(&mut Self) -> Result<(), EncodeError>,
     ) -> Result<(), EncodeError> {
-        // The size stands before the value and takes as many bytes as it needs: written apart.
+        // Encode the value into a separate buffer, because its size precedes it as a varint.
         let mut apart = Self {
             buffer: BytesMut::new(),
             cuts: Vec::new(),
@@ -428,7 +426,7 @@ impl Writer {
     }
 }
 
-/// Whether a field may be left out: its value is the default, or its message does not care.
+/// Checks that a field which this version lacks may be omitted, because it has its default value.
 ///
 /// # Errors
 ///

@@ -1,4 +1,4 @@
-//! A scan that also shows the bytes with which each record names its schemas, for the broker's schema validation.
+//! A scan that also reports each record's schema id bytes, for the broker's schema validation.
 //!
 //! Serializers put a schema's id in front of the key or value, or into a header. A header wins.
 
@@ -10,7 +10,7 @@ use crate::records::{BatchError, Codec, RecordFacts, TimestampType, ValidBatch};
 const KEY_HEADER: &[u8] = b"__key_schema_id";
 const VALUE_HEADER: &[u8] = b"__value_schema_id";
 
-/// More than a magic byte with a GUID, and than the names of the headers.
+/// Longer than a magic byte plus a GUID, and longer than both header names.
 const PREFIX_BYTES: usize = 18;
 
 /// The first bytes of the key's and the value's schema id. `None` stands for a null key or value.
@@ -40,7 +40,7 @@ impl ValidBatch {
         Ok(())
     }
 
-    /// Shows the schema ids of each record once, in order.
+    /// Visits the schema ids of each record once, in order.
     ///
     /// # Errors
     ///
@@ -175,7 +175,7 @@ mod tests {
     proptest! {
         #![proptest_config(ProptestConfig { cases: 48, rng_seed: RngSeed::Fixed(57), ..ProptestConfig::default() })]
 
-        /// The large values lie in several pieces of each codec.
+        /// The large values span several decompressed pieces with every codec.
         #[test]
         fn the_scan_shows_what_a_reader_of_whole_records_finds(
             records in vec(
