@@ -177,7 +177,7 @@ impl<'a> Parser<'a> {
         if self.take(sign)? { Ok(()) } else { Err(self.expected(expected)) }
     }
 
-    /// Passes some bytes, and the blanks and comments behind them.
+    /// Skips `bytes` bytes, and the whitespace and comments after them.
     fn advance(&mut self, mut bytes: usize) -> Result<(), JaasError> {
         loop {
             let (passed, rest) = self.rest.split_at_checked(bytes).unwrap_or((self.rest, ""));

@@ -13,7 +13,7 @@ impl Principal {
         Principal(format!("User:{name}").into())
     }
 
-    /// The principal of a client that has not said who it is.
+    /// The principal of an unauthenticated client.
     pub fn anonymous() -> Principal {
         Principal::user("ANONYMOUS")
     }
@@ -28,7 +28,7 @@ impl Principal {
         self.0.split_once(':').unwrap_or_default().0
     }
 
-    /// The part behind the first colon.
+    /// The part after the first colon.
     pub fn name(&self) -> &str {
         self.0.split_once(':').unwrap_or_default().1
     }

@@ -20,7 +20,7 @@ macro_rules! coded {
                 self as i8
             }
 
-            /// The value with this number. Kafka's `UNKNOWN`, `ANY` and `MATCH` are no values.
+            /// The value with this code. Returns `None` for Kafka's `UNKNOWN`, `ANY` and `MATCH`.
             pub fn from_code(code: i8) -> Option<$kind> {
                 Self::ALL.iter().copied().find(|value| value.code() == code)
             }

@@ -8,23 +8,23 @@ use std::sync::Arc;
 /// The longest string of Kafka's protocol. DescribeAcls could not show a longer one.
 const TEXT_BYTES_MAX: usize = i16::MAX as usize;
 
-/// An ACL or a filter as it stands in requests and records, unchecked.
+/// An unvalidated ACL or filter, as it appears in requests and records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(clippy::exhaustive_structs, reason = "Kafka's protocol fixes the fields")]
 pub struct Fields<T> {
-    /// The number of a [`ResourceType`].
+    /// The code of a [`ResourceType`].
     pub resource_type: i8,
     /// The name of the resource.
     pub name: T,
-    /// The number of a [`PatternType`].
+    /// The code of a [`PatternType`].
     pub pattern: i8,
     /// `TYPE:NAME`.
     pub principal: T,
     /// The address of the client.
     pub host: T,
-    /// The number of an [`Operation`].
+    /// The code of an [`Operation`].
     pub operation: i8,
-    /// The number of a [`Permission`].
+    /// The code of a [`Permission`].
     pub permission: i8,
 }
 
@@ -32,7 +32,7 @@ pub struct Fields<T> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidAcl {
-    /// The named field has a number that stands for no single value.
+    /// The named field has an unknown code, or a wildcard code such as `ANY`.
     #[error("Invalid {0} {1}")]
     Code(&'static str, i8),
     /// The resource has no name.
@@ -57,7 +57,7 @@ pub struct Resource<'a> {
     pub kind: ResourceType,
     /// Their name, or its beginning.
     pub name: &'a str,
-    /// Which of the two `name` is.
+    /// Whether `name` is a literal name or a prefix.
     pub pattern: PatternType,
 }
 
@@ -111,7 +111,7 @@ enum Hosts {
 }
 
 impl Acl {
-    /// An ACL that allows, from every host.
+    /// An ALLOW ACL for all hosts.
     ///
     /// # Errors
     /// As for [`Acl::from_fields`].
@@ -131,7 +131,7 @@ impl Acl {
         })
     }
 
-    /// An ACL that denies, from every host.
+    /// A DENY ACL for all hosts.
     ///
     /// # Errors
     /// As for [`Acl::from_fields`].

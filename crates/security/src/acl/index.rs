@@ -119,7 +119,7 @@ impl Acls {
         decision
     }
 
-    /// An ACL that allows the access under some name, and that no other ACL overrides in full.
+    /// Finds an ACL that allows the access for at least one resource name, and that no other ACL fully overrides.
     pub(super) fn allowing_some(&self, access: &Access<'_>) -> Option<Decision<'_>> {
         let resources = self.of(access.resource_type).values().flat_map(Named::both);
         resources

@@ -28,10 +28,10 @@ pub use policy::{Access, Decision, Policy};
 /// The name of the one resource of the type [`ResourceType::Cluster`].
 pub const CLUSTER: &str = "kafka-cluster";
 
-/// As a host, or as the literal name of a resource, it matches every one.
+/// The wildcard for a host or a literal resource name.
 pub const WILDCARD: &str = "*";
 
-/// The principal that matches every one.
+/// The wildcard principal.
 pub const EVERYONE: &str = "User:*";
 
 #[cfg(test)]

@@ -67,7 +67,7 @@ impl Policy {
                 ));
             }
         }
-        // The names in certificates contain commas, so only a semicolon separates.
+        // Only semicolons separate entries, because distinguished names contain commas.
         let super_users: Vec<Box<str>> = text("super.users")
             .split(';')
             .map(str::trim)
@@ -97,8 +97,8 @@ impl Policy {
         acls.decide(access, Resource::literal(access.resource_type, access.name)).unwrap_or(default)
     }
 
-    /// Decides whether the access is allowed under at least one name, whichever name `access` has. Kafka
-    /// calls this `authorizeByResourceType`. It may look at every resource of the type.
+    /// Decides whether the access is allowed on at least one resource of its type, ignoring the name in `access`. Kafka
+    /// calls this `authorizeByResourceType`. It may scan every resource of the type.
     pub fn decide_for_some<'a>(&self, acls: Option<&'a Acls>, access: &Access<'_>) -> Decision<'a> {
         // Only the ACLs for `*` apply to the empty name.
         match self.decide(acls, &Access { name: "", ..*access }) {

@@ -1,4 +1,4 @@
-//! Kafka's rules by example, and the index against a plain list.
+//! Examples of Kafka's rules, and a comparison of the index with a plain list.
 
 use super::Operation::*;
 use super::ResourceType::{Group, Topic};
@@ -7,7 +7,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use std::collections::BTreeSet;
 
-/// Reads `allow User:a read orders`. A name that ends with `-` is a prefix without it.
+/// Parses a line such as `allow User:a read orders`. A trailing `-` marks the name as a prefix.
 fn acl(line: &str) -> Acl {
     let words: Vec<_> = line.split(' ').collect();
     let resource = words[3]

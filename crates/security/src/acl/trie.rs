@@ -11,7 +11,7 @@ pub(super) struct Trie<V>(Option<Arc<Node<V>>>);
 /// A node without a value has at least two children.
 #[derive(Clone)]
 struct Node<V> {
-    /// The bytes that all keys share behind the byte which led here.
+    /// The bytes that all keys in this subtree share after the parent's edge byte.
     stem: Box<[u8]>,
     value: Option<V>,
     /// Sorted by the next byte of the keys.

@@ -1,6 +1,6 @@
 //! The Java classes that SASL settings may name. The list is closed (CVE-2025-27819).
 //!
-//! Another class may check more than Kafka's does. So it is refused, never passed over.
+//! Any other class is rejected rather than ignored, because it might check more than Kafka's class does.
 
 use super::{Mechanism, SettingsError};
 use crate::jaas::Module;
@@ -97,7 +97,8 @@ pub fn module_for(mechanism: Mechanism, modules: &[Module]) -> Result<&Module, S
         })
 }
 
-/// Refuses modules that are not Kafka's. Kerberos may stand beside the mechanism's module, because it only serves GSSAPI.
+/// Rejects modules that are not Kafka's. A Kerberos module may be listed next to the mechanism's module, because only
+/// GSSAPI uses it.
 pub(super) fn check_modules(mechanism: Mechanism, modules: &[Module]) -> Result<(), SettingsError> {
     let is_served = modules.iter().any(|module| serves(module, mechanism));
     let is_harmless = |class: &str| {
@@ -125,7 +126,8 @@ fn class_of(mechanism: Mechanism) -> &'static str {
     }
 }
 
-/// The name behind Kafka's package, or an empty text. Spark and Flink put a prefix before the package.
+/// The class name after Kafka's package prefix, or an empty string. Spark and Flink shade the package under another
+/// prefix.
 fn within_kafka(class: &str) -> &str {
     class.split_once(PACKAGE).unwrap_or_default().1
 }

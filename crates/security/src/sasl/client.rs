@@ -13,10 +13,10 @@ use thiserror::Error;
 /// The most iterations that a server may ask of a client. Other servers allow more than Kafka does.
 const ITERATIONS_MAX: u32 = 1 << 17;
 
-/// Characters of a server's complaint that an error quotes.
+/// The most characters of a server's error message that an error quotes.
 const QUOTED_CHARS_MAX: usize = 200;
 
-/// A client's proof of who it is.
+/// The credentials with which a client authenticates.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Credentials {
     mechanism: Mechanism,
@@ -130,7 +130,7 @@ impl ClientLogin {
         self.credentials.mechanism
     }
 
-    /// Takes the server's answer, which is empty in the first call. Gives the next message, or `None` once the
+    /// Takes the server's response, which is empty in the first call. Returns the next message, or `None` once the
     /// client is logged in.
     ///
     /// # Errors

@@ -30,7 +30,7 @@ pub struct ExpectedToken<'a> {
     pub audience: &'a str,
     /// The time, in ms since 1970.
     pub now_ms: i64,
-    /// The issuer's clock may differ by so much.
+    /// The allowed difference from the issuer's clock.
     pub clock_skew_ms: u64,
 }
 
@@ -64,7 +64,7 @@ pub(super) struct Keys {
 }
 
 impl Keys {
-    /// Passes over keys of other kinds and purposes, as RFC 7517 asks.
+    /// Replaces the keys. Ignores keys of other types and uses, as RFC 7517 recommends.
     pub fn set(&self, jwks: &[u8]) -> Result<usize, SettingsError> {
         let jwks = jwks.strip_prefix("\u{feff}".as_bytes()).unwrap_or(jwks);
         let jwks: Value = serde_json::from_slice(jwks)

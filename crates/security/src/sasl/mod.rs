@@ -30,7 +30,7 @@ use crate::{Principal, Secret};
 use std::fmt;
 use thiserror::Error;
 
-/// Bytes that nobody can guess. Each login needs new ones.
+/// Unpredictable random bytes. Each login needs new ones.
 pub type Random = [u8; 32];
 
 /// A way to log in.
@@ -107,8 +107,8 @@ pub trait Users {
         None
     }
 
-    /// The key from which the server invents the salts of unknown users. It should be the same on all nodes, last
-    /// long, and be unknown to strangers. It must not depend on a password, because strangers could test guesses.
+    /// The key from which the server derives fake salts for unknown users. It should be the same on all nodes,
+    /// long-lived and secret. It must not depend on a password, because an attacker could then test guesses.
     fn decoy_key(&self) -> Secret;
 
     /// The credential of some user. Unknown users get its iterations, and a salt of its shape.
@@ -130,7 +130,7 @@ pub struct TokenCredential {
 }
 
 impl TokenCredential {
-    /// Takes the fields in their order.
+    /// Creates a credential from its fields.
     pub fn new(owner: Principal, hmac: Secret, expires_ms: i64) -> Self {
         Self { owner, hmac, expires_ms }
     }

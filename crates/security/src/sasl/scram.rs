@@ -91,7 +91,7 @@ impl ScramHash {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ScramCredential {
-    /// Any client can ask for it.
+    /// The salt. Any client can request it.
     pub salt: Vec<u8>,
     /// Verifies the client's proof.
     pub stored_key: Secret,
@@ -102,7 +102,7 @@ pub struct ScramCredential {
 }
 
 impl ScramCredential {
-    /// Takes the fields in their order.
+    /// Creates a credential from its fields.
     pub fn new(salt: Vec<u8>, stored_key: Secret, server_key: Secret, iterations: u32) -> Self {
         Self { salt, stored_key, server_key, iterations }
     }
@@ -139,7 +139,7 @@ pub(super) fn base36(byte: u8) -> u8 {
     if digit < 10 { b'0' + digit } else { b'a' + digit - 10 }
 }
 
-/// The nonce reveals nothing of the random bytes. So a secret seed with a counter in it serves too.
+/// The nonce reveals nothing about the random bytes, so they may also be a secret seed plus a counter.
 pub(super) fn nonce(random: &Random) -> String {
     Sha256::digest(random).iter().map(|byte| char::from(base36(*byte))).collect()
 }

@@ -1,7 +1,7 @@
 //! The server's side of SCRAM, for users and for delegation tokens.
 //!
-//! An unknown user gets an invented challenge, and fails where a wrong password fails. So a stranger cannot try
-//! out which users exist.
+//! An unknown user gets a fake challenge, and fails at the same step as a wrong password, so that an attacker cannot
+//! enumerate users.
 
 use super::scram::{base36, escape_name, xor};
 use super::server::{check_authorization_id, split_header};
@@ -24,7 +24,7 @@ pub(super) struct Challenged {
     is_token: bool,
     salt: Vec<u8>,
     iterations: u32,
-    /// The two beginnings that the final message may have.
+    /// The two accepted prefixes of the client's final message.
     echoes: [String; 2],
     /// The messages so far, as both sides sign them.
     signed: String,
@@ -84,7 +84,7 @@ impl Challenged {
         Ok((format!("v={}", BASE64_STANDARD.encode(signature.expose())).into_bytes(), session))
     }
 
-    /// The keys are read only now, so a user who was removed after the challenge stays out.
+    /// Reads the keys only now, so that a user who was removed after the challenge cannot log in.
     fn look_up(
         &self,
         users: &dyn Users,

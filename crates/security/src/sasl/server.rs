@@ -7,7 +7,7 @@ use super::{Mechanism, Random, ScramHash, ServerSettings, SettingsError, Users};
 use crate::Principal;
 use thiserror::Error;
 
-/// Characters of a stranger's words that a log line quotes.
+/// The most characters of unauthenticated input that a log line quotes.
 const QUOTED_CHARS_MAX: usize = 100;
 
 /// The challenge for every bad token (RFC 7628, section 3.2.2).
@@ -33,7 +33,7 @@ enum State {
         nonce: String,
     },
     Challenged(Box<Challenged>),
-    /// The client has been told that its token is bad, and has to confirm that.
+    /// The server has reported an invalid token, and waits for the client's acknowledgement.
     Failing(Refusal),
     Over,
 }
@@ -44,13 +44,13 @@ impl ServerLogin {
         self.mechanism
     }
 
-    /// The refusal that the next step will give. Some clients leave before that step.
+    /// The rejection that the next step will return. Some clients disconnect before that step.
     pub fn coming_refusal(&self) -> Option<&Refusal> {
         if let State::Failing(refusal) = &self.state { Some(refusal) } else { None }
     }
 }
 
-/// The answer to a message that was not refused.
+/// The response to an accepted message.
 #[derive(Debug)]
 #[expect(clippy::exhaustive_enums, reason = "a login either goes on or is done")]
 pub enum Step {
@@ -68,7 +68,7 @@ pub struct Session {
     pub principal: Principal,
     /// How it has logged in.
     pub mechanism: Mechanism,
-    /// Such a client may not ask for delegation tokens.
+    /// Whether the client logged in with a delegation token. If so, it may not request delegation tokens.
     pub by_delegation_token: bool,
     /// When the client must have logged in again, in ms since 1970.
     pub expires_ms: Option<i64>,
@@ -95,7 +95,7 @@ impl Refusal {
         Refusal(reason.to_owned())
     }
 
-    /// Adds a client's words, cut short and escaped.
+    /// Appends client input to the reason, truncated and escaped.
     pub(super) fn about(reason: &str, words: &str) -> Refusal {
         let words: String = words.chars().take(QUOTED_CHARS_MAX).collect();
         Refusal(format!("{reason} '{}'", words.escape_debug()))
@@ -197,7 +197,7 @@ impl Server {
             return Err(Refusal::malformed());
         }
         check_authorization_id(acts_as, user)?;
-        // Digests have one length, so the time tells nothing about the password (CVE-2021-38153).
+        // Compare fixed-length digests, so that the timing reveals nothing about the password (CVE-2021-38153).
         let digest = |text: &str| ScramHash::Sha256.digest(text.as_bytes());
         let known = self.settings.plain_password(user);
         match (known, digest(known.unwrap_or_default()) == digest(password)) {

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
-/// The options of PLAIN's module that begin so hold the users' passwords.
+/// The prefix of the PLAIN module's options that hold the users' passwords.
 const USER_PREFIX: &str = "user_";
 
 /// The checked SASL settings of a listener.
@@ -145,7 +145,7 @@ impl ServerSettings {
         self.oauth.as_ref().map(|(source, _)| source)
     }
 
-    /// Sentences for the log at the start.
+    /// Warnings to log at startup.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }

@@ -1,4 +1,4 @@
-//! Facts about one certificate.
+//! Parses and checks a single certificate.
 
 use rustls::CertificateError;
 use rustls::pki_types::UnixTime;

@@ -1,5 +1,5 @@
-//! Certificates that Java accepts and webpki does not: version 1, a leaf that is marked as an authority, the host in the
-//! common name, and SHA-1. They count only below an authority of a trust store, never below one of the system.
+//! Certificates that Java accepts and webpki does not: version 1, a leaf that is marked as a CA, the host in the common
+//! name, and SHA-1. They are accepted only under a CA from a trust store, never under a system CA.
 //!
 //! This check evaluates no name constraints and no policies. So it refuses each chain that depends on them.
 
@@ -13,7 +13,7 @@ use rustls::pki_types::{
 };
 use x509_parser::prelude::{ParsedExtension, X509Certificate};
 
-/// Bounds the signatures that one peer can have checked.
+/// Bounds the number of signature checks that one peer can trigger.
 const INTERMEDIATES_MAX: usize = 6;
 
 /// Follows the issuers of `leaf` up to one of `authorities`.
@@ -92,7 +92,7 @@ pub(super) fn common_name_is(certificate: &X509Certificate<'_>, host: &ServerNam
         }
 }
 
-/// Lets webpki check certificates that are signed with SHA-1. A handshake is never signed so.
+/// Lets webpki check certificates that are signed with SHA-1. Handshakes never use it.
 #[derive(Debug)]
 pub(super) struct RsaWithSha1;
 

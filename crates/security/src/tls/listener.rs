@@ -26,7 +26,7 @@ const HINT_BYTES_MAX: usize = 16 << 10;
 /// Nodes offer this protocol (ALPN), so that a full listener can tell them from clients. No server selects it.
 pub const NODE_MARK: &[u8] = b"headwater-node";
 
-/// The newest TLS of a listener. All clones see a change.
+/// The current TLS configuration of a listener. All clones see a change.
 #[derive(Clone, Debug)]
 pub struct CurrentTls(Arc<RwLock<Arc<ListenerTls>>>);
 
@@ -135,7 +135,7 @@ impl ListenerTls {
         self.parts.key.is_some()
     }
 
-    /// When the first certificate of the own chain expires, in seconds since 1970.
+    /// The earliest expiry in this listener's certificate chain, in seconds since 1970.
     pub fn expires_s(&self) -> Option<i64> {
         self.chain()
             .iter()
@@ -144,7 +144,7 @@ impl ListenerTls {
             .min()
     }
 
-    /// Facts that the operator should know.
+    /// Warnings for the operator.
     pub fn warnings(&self) -> Vec<String> {
         let mut warnings = self.parts.protocols.warnings.clone();
         let mut warn =
@@ -170,7 +170,7 @@ impl ListenerTls {
         warnings
     }
 
-    /// Whether the own certificate names `host`, as a peer's host name check requires.
+    /// Whether this listener's certificate would pass a peer's host name check for `host`.
     pub fn names_host(&self, host: &str) -> bool {
         let (Some(der), Ok(host)) = (self.chain().first(), ServerName::try_from(host)) else {
             return false;

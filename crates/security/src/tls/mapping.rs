@@ -72,7 +72,7 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     })
 }
 
-/// In Java `\w` and its like know only ASCII. Only a class with other letters needs Unicode.
+/// In Java, `\w` and similar classes match only ASCII. Unicode mode is needed only for a class with non-ASCII letters.
 fn compile(pattern: &str) -> Result<Regex, String> {
     RegexBuilder::new(pattern).unicode(false).build().or_else(|_| Regex::new(pattern)).map_err(
         |error| {

@@ -42,7 +42,7 @@ pub struct Sources<'a> {
     pub lookup: &'a dyn Fn(&str) -> Option<String>,
     /// Reads a file.
     pub read: &'a dyn Fn(&str) -> io::Result<Vec<u8>>,
-    /// Gives the authorities that count if the settings have no trust store.
+    /// Returns the CAs to trust if the settings have no trust store.
     pub system_roots: &'a dyn Fn() -> Vec<CertificateDer<'static>>,
 }
 

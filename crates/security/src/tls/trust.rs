@@ -1,4 +1,4 @@
-//! Judges the certificate of a peer. webpki decides, except for the few shapes that `legacy` lists.
+//! Verifies a peer's certificate. webpki decides, except for the few cases that `legacy` lists.
 
 use super::certificate::{check_dates, is_version_1, parse, weakness};
 use super::{TlsError, legacy};
@@ -22,7 +22,7 @@ pub(super) enum Role {
 
 #[derive(Debug)]
 pub(super) struct Trust {
-    /// The trust store. It is empty if the system's authorities count.
+    /// The trust store. It is empty if the system's CAs are used.
     pub store: Vec<CertificateDer<'static>>,
     /// The certificates of the store that may issue others.
     authorities: Vec<CertificateDer<'static>>,
@@ -44,7 +44,8 @@ impl Trust {
         store: Vec<CertificateDer<'static>>,
         algorithms: WebPkiSupportedAlgorithms,
     ) -> Trust {
-        // A store may also hold the certificates of single peers. Those peers must not issue themselves other names.
+        // A store may also hold individual peers' certificates. Those peers must not be able to issue certificates for
+        // other names.
         let mut authorities = store.clone();
         authorities.retain(|der| parse(der).is_ok_and(|one| one.is_ca() || is_version_1(&one)));
         Trust {

@@ -9,7 +9,7 @@ use pkcs12::kdf::{Pkcs12KeyType, derive_key_utf8};
 use pkcs12::pbe_params::{EncryptedPrivateKeyInfo, Pkcs12PbeParams};
 use rc4::{KeyInit, Rc4, StreamCipher};
 
-/// A damaged count must not hold up the start for hours.
+/// Limits the iteration count, so that a corrupt value cannot delay startup for hours.
 const ITERATIONS_MAX: u32 = 2_000_000;
 
 const UNKNOWN: &str =

@@ -44,7 +44,7 @@ enum Format {
     Pem,
 }
 
-/// The own key with its certificates, if the settings name one.
+/// The local key and its certificate chain, if the settings name one.
 pub(super) fn key(sources: Sources<'_>) -> Result<Option<Identity>, TlsError> {
     let store = Store { sources, prefix: "ssl.keystore" };
     store.check(&[KEY, CHAIN])?;
@@ -159,7 +159,7 @@ impl Store<'_> {
     }
 }
 
-/// Refuses an empty list and bytes that are no certificate.
+/// Rejects an empty list and malformed certificates.
 fn certificates<T: Into<Vec<u8>>>(all: impl IntoIterator<Item = T>) -> Result<Certificates, Fault> {
     let all: Certificates = all.into_iter().map(|der| CertificateDer::from(der.into())).collect();
     if all.is_empty() {
@@ -184,7 +184,7 @@ fn certify(der: &[u8], chain: Certificates) -> Result<Identity, Fault> {
     Ok((CertifiedKey::new(chain, key), Zeroizing::new(der.to_vec())))
 }
 
-/// The first key of a store that works, else the fault of its first key.
+/// The first usable key of a store, or else the error of its first key.
 fn first_usable(
     mut keys: impl Iterator<Item = Result<Identity, Fault>>,
 ) -> Result<Identity, Fault> {

@@ -1,4 +1,4 @@
-//! The certificates of peers that get in, and those that do not.
+//! Which peer certificates are accepted and which are rejected.
 
 use super::*;
 use crate::tls::Parts;
