@@ -1,4 +1,4 @@
-//! What this crate takes from the codec, in one place.
+//! Re-exports the parts of the codec that this crate uses.
 
 pub(crate) use headwater_protocol::records::{
     BatchError, BatchLimits, Codec, Compression, CompressionError, ReceivedBatch, ReceivedBatches,
@@ -16,7 +16,7 @@ pub(crate) fn wanted_compression(choice: CompressionChoice) -> Option<Compressio
     match choice {
         CompressionChoice::Producer => None,
         CompressionChoice::Uncompressed => Some(Codec::None.into()),
-        // Kafka says -1 where zlib is to choose.
+        // In Kafka, -1 selects zlib's default level.
         CompressionChoice::Gzip(-1) => Some(Codec::Gzip.into()),
         CompressionChoice::Gzip(level) => with_level(Codec::Gzip, level),
         CompressionChoice::Snappy => Some(Codec::Snappy.into()),

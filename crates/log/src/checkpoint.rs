@@ -1,8 +1,9 @@
-//! Kafka's checkpoint files: lines of numbers under a version and a count.
+//! Kafka's checkpoint files: a version, a count, and one line per entry.
 //!
-//! Kafka's format has no checksum, and one wrong digit in a log's start would delete records on all replicas. So a file about
-//! partitions ends with the entry `#crc32=CHECKSUM 0 0`. No topic can have that name. Apache Kafka and earlier releases take it
-//! for a partition that they do not have, and drop it when they write the file. A file without that entry is believed.
+//! Kafka's format has no checksum, and one wrong digit in a log start offset would delete records on all replicas. So a
+//! file of per-partition entries ends with the entry `#crc32=CHECKSUM 0 0`. No topic can have that name. Apache Kafka
+//! and earlier releases treat it as a partition that they do not host, and drop it when they rewrite the file. A file
+//! without that entry is trusted.
 
 use crate::log::EpochEntry;
 use headwater_types::TopicId;
@@ -18,7 +19,7 @@ const CHECKSUM: &str = "#crc32=";
 /// An offset for each (topic, partition).
 pub(crate) type Offsets = BTreeMap<(String, i32), i64>;
 
-/// Reads the lines under version 0 and a count that must fit.
+/// Returns the entry lines, after checking that the version is 0 and the count matches.
 fn lines(text: &str) -> Result<Vec<&str>, String> {
     let mut lines = text.lines();
     match lines.next() {
@@ -94,7 +95,7 @@ pub(crate) fn parse_topics(text: &str) -> Result<Topics, String> {
 
 /// Reads `leader-epoch-checkpoint`.
 pub(crate) fn parse_epochs(text: &str) -> Result<Vec<EpochEntry>, String> {
-    // The file gets its name before its sync. So a power cut may leave only the first digits of its last offset.
+    // The file is renamed before it is synced, so a power cut may leave only the first digits of its last offset.
     if !text.ends_with('\n') {
         return Err(String::from("its last line is cut short"));
     }

@@ -1,4 +1,4 @@
-//! What a log must know of its topic's configuration, as plain values.
+//! The topic settings that a log needs, as plain values.
 
 /// Which timestamp the records of a topic carry.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -10,7 +10,7 @@ pub enum TimestampType {
     LogAppendTime,
 }
 
-/// How much of a batch is looked at before it is appended (`record.validation`).
+/// How much of a batch is validated before it is appended (`record.validation`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RecordValidation {
     /// Header and CRC.
@@ -20,13 +20,13 @@ pub enum RecordValidation {
     Full,
 }
 
-/// What a batch is compressed with (`compression.type`).
+/// The codec for stored batches (`compression.type`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum CompressionChoice {
-    /// What the producer chose.
+    /// Keep the producer's codec.
     #[default]
     Producer,
-    /// Nothing.
+    /// No compression.
     Uncompressed,
     /// gzip at a level (-1: the codec's default).
     Gzip(i32),
@@ -45,7 +45,7 @@ pub struct LogConfig {
     pub segment_bytes: u32,
     /// `segment.ms`: a segment is closed when its records span more than this.
     pub segment_ms: i64,
-    /// `segment.jitter.ms`: at most this much is taken off `segment_ms`, other for each segment.
+    /// `segment.jitter.ms`: the maximum jitter that is subtracted from `segment_ms`. It differs for each segment.
     pub segment_jitter_ms: i64,
     /// `segment.index.bytes`: an index file's size limit.
     pub segment_index_bytes: u32,
@@ -79,7 +79,7 @@ pub struct LogConfig {
     pub delete_retention_ms: u64,
     /// `min.compaction.lag.ms`: for how long a record is not compacted.
     pub min_compaction_lag_ms: u64,
-    /// `max.compaction.lag.ms`: after how long a record is compacted at the latest.
+    /// `max.compaction.lag.ms`: the longest time that a record stays uncompacted.
     pub max_compaction_lag_ms: u64,
     /// `file.delete.delay.ms`: how long a removed segment stays as `.deleted`.
     pub file_delete_delay_ms: u64,
@@ -87,13 +87,14 @@ pub struct LogConfig {
     pub producer_id_expiration_ms: u64,
     /// `record.validation`.
     pub record_validation: RecordValidation,
-    /// Whether small appends are made durable by the folder's journal: for a log that is synced
-    /// after every append (`durability=fsync`). One that is synced now and then needs no journal.
+    /// Whether the log directory's journal makes small appends durable. It is for logs that are synced after every
+    /// append (`durability=fsync`). A log that is synced only occasionally needs no journal.
     pub journaled: bool,
 }
 
 impl LogConfig {
-    /// How long a segment may be appended to: only what is in a closed one is compacted.
+    /// The longest time that a segment stays active. The maximum compaction lag caps it, because only closed segments
+    /// are compacted.
     pub(crate) fn segment_ms_max(&self) -> i64 {
         let lag_ms = i64::try_from(self.max_compaction_lag_ms).unwrap_or(i64::MAX);
         if self.cleanup_compact && lag_ms > 0 {

@@ -1,4 +1,4 @@
-//! What can go wrong, one enum an operation.
+//! Error types, one enum per operation.
 
 use crate::disk::DiskError;
 use crate::log::Damage;
@@ -14,32 +14,32 @@ pub enum OpenError {
     /// A file operation failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// The folder belongs to a topic of the same name but another id.
+    /// The directory belongs to a topic with the same name but a different id.
     #[error("{} belongs to topic id {found}, not to {expected}", folder.display())]
     OtherTopic {
-        /// The folder.
+        /// The partition directory.
         folder: PathBuf,
         /// The id in its `partition.metadata`.
         found: TopicId,
         /// The id that was asked for.
         expected: TopicId,
     },
-    /// A file holds what it must not, below the point up to which it was known to be synced.
+    /// A file is corrupt below the point up to which it was known to be synced.
     #[error("{} is damaged: {problem}", file.display())]
     Damaged {
         /// The file.
         file: PathBuf,
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
 }
 
-/// What is wrong with one record of a batch that was refused.
+/// The problem with one record of a rejected batch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordProblem {
-    /// The record's place in its batch, counted from 0.
+    /// The record's index in its batch, counted from 0.
     pub index: i32,
-    /// What is wrong with it, in Kafka's words.
+    /// The error message, with Kafka's wording.
     pub message: String,
 }
 
@@ -65,7 +65,7 @@ pub enum AppendError {
     /// Timestamps out of the allowed window, or of a type only the broker may set.
     #[error("{message}")]
     InvalidTimestamp {
-        /// In Kafka's words.
+        /// The error message, with Kafka's wording.
         message: String,
         /// The records concerned, where known.
         records: Vec<RecordProblem>,
@@ -73,7 +73,7 @@ pub enum AppendError {
     /// The batch breaks a rule for what producers may write.
     #[error("{message}")]
     InvalidRecord {
-        /// In Kafka's words.
+        /// The error message, with Kafka's wording.
         message: String,
         /// The records concerned, where known.
         records: Vec<RecordProblem>,
@@ -81,7 +81,7 @@ pub enum AppendError {
     /// The records cannot be read, though the batch's CRC is right.
     #[error("the batch cannot be read: {problem}")]
     Corrupt {
-        /// What is wrong.
+        /// A description of the problem.
         problem: String,
     },
     /// The batch is neither the producer's next one nor one of its last five.
@@ -90,41 +90,41 @@ pub enum AppendError {
          {last_sequence}"
     )]
     OutOfOrderSequence {
-        /// Who sent it.
+        /// The producer id.
         producer: ProducerId,
         /// The batch's first sequence number.
         first_sequence: i32,
-        /// The last one in the log.
+        /// The producer's last sequence number in the log.
         last_sequence: i32,
     },
     /// The producer was fenced by a newer incarnation.
     #[error("producer {producer} wrote with epoch {epoch}, the latest is {latest}")]
     InvalidProducerEpoch {
-        /// Who sent it.
+        /// The producer id.
         producer: ProducerId,
-        /// With which epoch.
+        /// The batch's producer epoch.
         epoch: ProducerEpoch,
-        /// The latest one seen.
+        /// The producer's latest known epoch.
         latest: ProducerEpoch,
     },
-    /// A transactional batch without, or an ordinary one within, a transaction.
+    /// A transactional batch outside a transaction, or a non-transactional batch inside one.
     #[error("{message}")]
     InvalidTxnState {
-        /// In Kafka's words.
+        /// The error message, with Kafka's wording.
         message: String,
     },
     /// A transaction marker from a coordinator that was replaced.
     #[error("transaction marker with coordinator epoch {epoch}, the latest is {latest}")]
     CoordinatorFenced {
-        /// The marker's.
+        /// The marker's coordinator epoch.
         epoch: i32,
-        /// The latest one seen.
+        /// The latest known coordinator epoch.
         latest: i32,
     },
-    /// The batch's codec is not to be used here.
+    /// The batch's codec is not supported here.
     #[error("unsupported compression: {problem}")]
     UnsupportedCompression {
-        /// Why.
+        /// The reason.
         problem: String,
     },
     /// A replicated batch does not continue the log.
@@ -138,11 +138,10 @@ pub enum AppendError {
     /// The file system has no room: the log is as before, and may be written again later.
     #[error("no space left: {0}")]
     Full(#[source] DiskError),
-    /// A write or a sync failed, now or before: nothing more is appended until the log is opened
-    /// anew.
+    /// A write or a sync failed, now or earlier. The log rejects appends until it is reopened.
     #[error("the log is offline: {0}")]
     Offline(#[source] DiskError),
-    /// The log is quarantined: nothing is appended until it was repaired.
+    /// The log is quarantined, and rejects appends until it is repaired.
     #[error("the log is quarantined: {0}")]
     Damaged(Arc<Damage>),
 }
@@ -155,7 +154,7 @@ impl AppendError {
             Self::SetTooLarge { .. } => ErrorCode::RecordListTooLarge,
             Self::InvalidTimestamp { .. } => ErrorCode::InvalidTimestamp,
             Self::InvalidRecord { .. } => ErrorCode::InvalidRecord,
-            // Final for clients, as in Kafka: the same bytes will not become readable.
+            // Not retriable, as in Kafka, because the same bytes would fail again.
             Self::Corrupt { .. } => ErrorCode::UnknownServerError,
             Self::OutOfOrderSequence { .. } => ErrorCode::OutOfOrderSequenceNumber,
             Self::InvalidProducerEpoch { .. } => ErrorCode::InvalidProducerEpoch,
@@ -167,7 +166,7 @@ impl AppendError {
         }
     }
 
-    /// The single records that were refused, for Produce's `RecordErrors`.
+    /// The individual rejected records, for Produce's `RecordErrors`.
     pub fn record_problems(&self) -> &[RecordProblem] {
         match self {
             Self::InvalidTimestamp { records, .. } | Self::InvalidRecord { records, .. } => records,
@@ -176,19 +175,19 @@ impl AppendError {
     }
 }
 
-/// What a leader has sent was not appended, or not all of it.
+/// Why a follower could not append some or all of the leader's batches.
 #[derive(Debug, thiserror::Error)]
 pub enum FollowError {
-    /// A batch is of an older epoch than what is in front of it: the follower must find out where its log
-    /// and the leader's part, and truncate.
+    /// A batch has an older leader epoch than the preceding one. The follower must find where its log diverges from the
+    /// leader's, and truncate.
     #[error("a batch of leader epoch {epoch} came behind epoch {latest}")]
     OlderEpoch {
-        /// The batch's.
+        /// The batch's leader epoch.
         epoch: LeaderEpoch,
-        /// What is in front of it.
+        /// The preceding leader epoch.
         latest: LeaderEpoch,
     },
-    /// As for a leader's own batches.
+    /// An error that a leader's append can have too.
     #[error(transparent)]
     Append(#[from] AppendError),
 }
@@ -202,15 +201,15 @@ impl From<FollowError> for AppendError {
     }
 }
 
-/// A leadership was not noted.
+/// Why a new leader epoch could not be recorded.
 #[derive(Debug, thiserror::Error)]
 pub enum LeadError {
-    /// The log has records of a later epoch, or was led in one: this leadership is over.
+    /// The epoch is stale: the log has records of a later epoch, or has already been the leader in one.
     #[error("leader epoch {epoch} is over, the log's latest is {latest}")]
     OlderEpoch {
-        /// What was to begin.
+        /// The epoch that the caller tried to begin.
         epoch: LeaderEpoch,
-        /// The log's.
+        /// The log's latest epoch.
         latest: LeaderEpoch,
     },
     /// A file operation failed.
@@ -218,21 +217,20 @@ pub enum LeadError {
     Disk(#[from] DiskError),
 }
 
-/// Nothing was read.
+/// Why a read failed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
-    /// The offset is before the start or behind the end of the log.
+    /// The offset is before the log start or after the log end.
     #[error("offset {offset} is not within {start}..={end}")]
     OutOfRange {
-        /// What was asked for.
+        /// The requested offset.
         offset: Offset,
         /// The log's first offset.
         start: Offset,
         /// The log's end.
         end: EndOffset,
     },
-    /// A file does not hold what was once written, and the offset is at or behind that place: see
-    /// [`Log::damage`](crate::Log::damage).
+    /// The read needs a part of the log that is damaged. See [`Log::damage`](crate::Log::damage).
     #[error("{0}")]
     Damaged(Arc<Damage>),
     /// A file operation failed.
@@ -246,18 +244,18 @@ pub enum ChangeError {
     /// The offset lies beyond what may be deleted.
     #[error("offset {offset} lies beyond {limit}")]
     OutOfRange {
-        /// What was asked for.
+        /// The requested offset.
         offset: Offset,
         /// The high watermark.
         limit: EndOffset,
     },
-    /// What must be read to change the log cannot be read.
+    /// A read that the change needs has failed.
     #[error(transparent)]
     Read(#[from] ReadError),
-    /// A file operation failed; nothing more is written until the log is opened anew.
+    /// A file operation failed. The log rejects writes until it is reopened.
     #[error("the log is offline: {0}")]
     Offline(#[source] DiskError),
-    /// The log is quarantined: nothing is changed until it was repaired.
+    /// The log is quarantined, and rejects changes until it is repaired.
     #[error("the log is quarantined: {0}")]
     Damaged(Arc<Damage>),
 }

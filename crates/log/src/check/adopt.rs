@@ -13,26 +13,26 @@ use std::path::{Path, PathBuf};
 /// A partition that may be adopted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourcePartition {
-    /// Its folder.
+    /// Its directory.
     pub folder: PathBuf,
     /// The topic's name.
     pub topic: String,
     /// The partition.
     pub partition: PartitionIndex,
-    /// The topic's id, where the folder says one.
+    /// The topic id, if the directory records one.
     pub topic_id: Option<TopicId>,
-    /// What the checkpoints beside it say.
+    /// Its entries in the checkpoints of the log directory.
     pub around: Surroundings,
 }
 
-/// What a path was found to hold.
+/// The partitions found at a path.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Source {
     /// Partitions, in the order of names.
     pub partitions: Vec<SourcePartition>,
 }
 
-/// Finds the partitions that a path holds: itself, or those in it. The metadata's own log is none.
+/// Finds the partitions at a path, which is either a partition directory or a log directory. Skips the metadata log.
 ///
 /// # Errors
 /// When the path cannot be read.
@@ -55,7 +55,7 @@ pub fn find_sources(disk: &dyn Disk, path: &Path) -> Result<Source, DiskError> {
     }
     let folder = check_folder(disk, path)?;
     for entry in entries.into_iter().filter(|entry| entry.is_folder) {
-        // Strays are adopted one by one: several may be of one partition.
+        // Skip stray directories. They are adopted one by one, because several may belong to the same partition.
         let Some((topic, partition)) = parse_folder_name(&entry.name) else { continue };
         if topic == METADATA_TOPIC {
             continue;
@@ -78,15 +78,14 @@ fn found(
     Ok(SourcePartition { folder, topic, partition, topic_id, around })
 }
 
-/// The partition that a folder's name stands for, also one that was moved aside:
-/// `orders-3.0123…-stray`.
+/// Parses the name of a partition directory, including one that was moved aside, such as `orders-3.0123…-stray`.
 fn partition_name(name: &str) -> Option<(String, PartitionIndex)> {
     let aside = ["-stray", "-future", "-delete"];
     let plain = aside.iter().find_map(|why| name.strip_suffix(why)?.rsplit_once('.'));
     parse_folder_name(plain.map_or(name, |(plain, _)| plain))
 }
 
-/// Durably removes the file that names the topic of a partition's folder, if there is one.
+/// Durably removes the topic id file from a partition directory, if there is one.
 ///
 /// # Errors
 /// When the file cannot be removed.
@@ -97,8 +96,8 @@ pub fn remove_topic_id(disk: &dyn Disk, folder: &Path) -> Result<(), DiskError> 
     }
 }
 
-/// Copies a partition's folder durably. What an earlier removal or rewriting left is not copied.
-/// `progress` is given the bytes that were copied since the last call.
+/// Durably copies a partition directory, except for files left over from an earlier deletion or rewrite. `progress`
+/// receives the bytes copied since its last call.
 ///
 /// # Errors
 /// When a file cannot be read or written, or the target is there already.

@@ -1,22 +1,22 @@
-//! Which of the whole batches in a damaged segment belong together.
+//! Decides which intact batches in a damaged segment belong to the log.
 //!
-//! A write that went astray may have put whole batches where others were. What belongs to the log is
-//! the longest run of batches whose offsets ascend with their positions, of two equally long ones
-//! that with more offsets; the rest are copies, or have wrong offsets.
+//! A misdirected write may have overwritten batches with other intact batches. The log is taken to be the longest
+//! sequence of batches whose offsets ascend with their positions. On a tie, the sequence with more offsets wins. The
+//! other batches are copies, or have wrong offsets.
 
 use crate::log::Found;
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
-/// A batch's place.
+/// A batch's byte range, offsets and leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     pub position: u64,
-    /// Behind its last byte.
+    /// The position after its last byte.
     pub end: u64,
     pub base: i64,
     pub last: i64,
-    /// What its header says; the checksum does not cover it.
+    /// The leader epoch in its header, which the checksum does not cover.
     pub epoch: i32,
 }
 
@@ -33,21 +33,21 @@ impl Place {
     }
 }
 
-/// Batches that belong together, by position.
+/// The batches that belong to the log, sorted by position.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Chosen {
     places: Vec<Place>,
 }
 
 impl Chosen {
-    /// Chooses from batches in the order of their positions. They may overlap: a copy may end within
-    /// the batch behind it and have changed no byte of that.
+    /// Chooses from batches that are sorted by position. They may overlap, because a copy may end inside the next batch
+    /// without changing any of its bytes.
     pub fn of(all: Vec<Place>) -> Self {
         if all.is_sorted_by(|a, b| a.last < b.base && a.end <= b.position) {
             return Self { places: all };
         }
-        // The best ascending subsequence. What may follow a batch comes behind its last byte, so its
-        // run is among those to be gone on with only from there on.
+        // Find the best ascending subsequence. A successor must start after a batch's last byte, so that batch's run
+        // can be extended only once the scan has reached that position.
         let mut lasts: Vec<i64> = all.iter().map(|place| place.last).collect();
         lasts.sort_unstable();
         let rank = |offset: i64| lasts.partition_point(|last| *last < offset);
@@ -78,29 +78,29 @@ impl Chosen {
         Self { places }
     }
 
-    /// Whether a batch is one of them.
+    /// Whether a batch was chosen.
     pub fn contains(&self, found: &Found) -> bool {
         self.behind(found.position).is_some_and(|place| *place == Place::of(found))
     }
 
-    /// The first at or behind a position.
+    /// The first chosen batch at or after `position`.
     pub fn behind(&self, position: u64) -> Option<&Place> {
         self.all_behind(position).first()
     }
 
-    /// All at or behind a position.
+    /// All chosen batches at or after `position`.
     pub fn all_behind(&self, position: u64) -> &[Place] {
         let at = self.places.partition_point(|place| place.position < position);
         self.places.get(at..).unwrap_or_default()
     }
 }
 
-/// A run of batches, by how good it is: many batches, then many offsets, then an early end.
+/// A run of batches. Runs rank by more batches, then more offsets, then an earlier end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Run {
     batches: usize,
     offsets: i64,
-    /// The number of its last one.
+    /// The index of its last batch.
     ends_with: Reverse<usize>,
 }
 
@@ -125,7 +125,7 @@ impl BestRuns {
         }
     }
 
-    /// The best one of a lower rank.
+    /// The best run with a rank less than `below`.
     fn best(&self, below: usize) -> Option<Run> {
         let mut best = None;
         let mut at = below;
@@ -137,15 +137,15 @@ impl BestRuns {
     }
 }
 
-/// Whether a batch's epoch is wrong, by those of the batches behind it: epochs never descend, so
-/// whatever leaves more of them in order is right. Where both do it is wrong unless it comes again.
+/// Whether a batch's epoch is wrong, judging by the epochs of the following batches. Epochs never decrease, so it is
+/// wrong if dropping it leaves more epochs in order than keeping it. On a tie, it is wrong unless it appears again.
 pub(super) fn is_out_of_order(epoch: i32, behind: &[i32]) -> bool {
     let with = ascending(behind.iter().copied().filter(|next| *next >= epoch)) + 1;
     let without = ascending(behind.iter().copied());
     without > with || without == with && !behind.contains(&epoch)
 }
 
-/// How many of them can stay if the rest must not descend.
+/// The length of the longest non-decreasing subsequence.
 fn ascending(epochs: impl Iterator<Item = i32>) -> usize {
     // For each length, the lowest end of a run of that length.
     let mut ends: Vec<i32> = Vec::new();
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn of_two_runs_the_one_with_more_offsets_is_chosen() {
         let three = Place { last: 20, ..place(100, 18) };
-        // The first one is 16 in truth.
+        // The first batch's real offset is 16.
         let chosen = Chosen::of(vec![place(0, 20), three, place(200, 21)]);
         assert_eq!(chosen.places, [three, place(200, 21)]);
     }
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn of_two_that_overlap_the_copy_is_left_out() {
-        // The fourth one's copy has replaced the second one and ends within the third.
+        // A copy of the fourth batch has overwritten the second, and ends inside the third.
         let all = vec![place(0, 1), place(110, 4), place(200, 3), place(300, 4), place(400, 5)];
         let chosen = Chosen::of(all);
         let bases: Vec<i64> = chosen.places.iter().map(|place| place.base).collect();

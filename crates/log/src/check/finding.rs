@@ -1,45 +1,45 @@
-//! What a check can find, and how bad that is.
+//! The findings of a check, and their severity.
 
 use headwater_types::{EndOffset, Offset};
 use std::fmt;
 use std::path::PathBuf;
 
-/// How bad something is.
+/// The severity of a finding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Severity {
     /// Worth knowing; nothing is wrong.
     Note,
-    /// Costs no record: it is cut, cleared away or made anew by the next start.
+    /// No record is lost. The next startup truncates, removes or rebuilds the affected data.
     Minor,
-    /// Records are gone, cannot be read, or stand under a wrong header.
+    /// Records are lost, unreadable, or have a wrong batch header.
     Damage,
 }
 
-/// What a finding means for whoever runs the log.
+/// The meaning of a finding for the operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Meaning {
     /// Bytes that a repair kept beside the log.
     KeptAside,
-    /// A folder of no known topic, or of one on its way out.
+    /// A directory of an unknown topic, or of a topic that is being deleted.
     Stray,
     /// A file that a removal or a rewriting left behind.
     Leftover,
     /// The end of a write that was never finished.
     TornTail,
-    /// A file that is made anew from the log.
+    /// A file that can be rebuilt from the log.
     Rebuildable,
     /// The part of a batch's header that its checksum does not cover is wrong; its records are not.
     WrongHeader,
-    /// The checksum is right and the records make no sense: they were appended so.
+    /// The checksum is valid but the records are malformed, so they were appended that way.
     Unreadable,
     /// Bytes that are not what was once written.
     Damaged,
-    /// What was on stable storage is not there.
+    /// Data that was on stable storage is missing.
     Missing,
 }
 
 impl Meaning {
-    /// How bad it is.
+    /// Its severity.
     pub fn severity(self) -> Severity {
         match self {
             Self::KeptAside | Self::Stray => Severity::Note,
@@ -50,7 +50,7 @@ impl Meaning {
         }
     }
 
-    /// A word for programs.
+    /// A machine-readable name.
     pub fn name(self) -> &'static str {
         match self {
             Self::KeptAside => "kept-aside",
@@ -65,7 +65,7 @@ impl Meaning {
         }
     }
 
-    /// What it means, for people.
+    /// A human-readable explanation.
     pub fn explanation(self) -> &'static str {
         match self {
             Self::KeptAside => "kept by a repair; remove it when nobody wants it any more",
@@ -92,9 +92,9 @@ impl fmt::Display for Meaning {
 /// The offsets that a finding is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetRange {
-    /// The first.
+    /// The first offset.
     pub first: Offset,
-    /// Behind the last, where that is known.
+    /// The exclusive end, if it is known.
     pub end: Option<EndOffset>,
 }
 
@@ -105,7 +105,7 @@ impl OffsetRange {
 }
 
 impl OffsetRange {
-    /// Whether there is none in it.
+    /// Whether the range has no offsets.
     pub fn is_empty(&self) -> bool {
         self.end.is_some_and(|end| end.0 <= self.first.0)
     }
@@ -127,17 +127,17 @@ impl fmt::Display for OffsetRange {
 /// One thing that a check found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The file or folder.
+    /// The file or directory.
     pub file: PathBuf,
-    /// Where in it, in bytes, where it is about a place.
+    /// The byte position in the file, if the finding has one.
     pub position: Option<u64>,
-    /// How many bytes it is about.
+    /// The number of affected bytes.
     pub bytes: Option<u64>,
     /// The offsets concerned.
     pub offsets: Option<OffsetRange>,
-    /// What it means.
+    /// The kind of finding.
     pub meaning: Meaning,
-    /// What is wrong, in words.
+    /// A description of the problem.
     pub problem: String,
 }
 
@@ -167,7 +167,7 @@ impl Finding {
         self
     }
 
-    /// How bad it is.
+    /// Its severity.
     pub fn severity(&self) -> Severity {
         self.meaning.severity()
     }

@@ -1,4 +1,4 @@
-//! A log folder's own files, and what is in it.
+//! Checks a log directory's own files, and lists its partitions.
 
 use super::finding::{Finding, Meaning};
 use super::partition::PartitionReport;
@@ -13,10 +13,10 @@ use headwater_types::{BrokerId, DirectoryId, EndOffset, Offset, PartitionIndex, 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// Largest of the small files that is read.
+/// The size limit for reading small files.
 const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// The topic and partition that a folder's name stands for.
+/// Parses a directory name into topic and partition.
 pub(super) fn parse_folder_name(name: &str) -> Option<(String, PartitionIndex)> {
     match FolderName::parse(name) {
         FolderName::Partition { topic, partition } => Some((topic, partition)),
@@ -24,41 +24,40 @@ pub(super) fn parse_folder_name(name: &str) -> Option<(String, PartitionIndex)> 
     }
 }
 
-/// What a log folder says about one of its partitions.
+/// A partition's state according to its log directory's checkpoints and clean shutdown marker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Surroundings {
-    /// The folder was stopped cleanly: nobody writes to it.
+    /// The log directory was shut down cleanly, so no broker is writing to it.
     pub clean_stop: bool,
     /// Everything before it was on stable storage; `None` where no checkpoint says so.
     pub recovery_point: Option<EndOffset>,
     /// Records before it were deleted.
     pub log_start: Offset,
-    /// The high watermark, where a checkpoint says one.
+    /// The checkpointed high watermark, if any.
     pub high_watermark: Option<EndOffset>,
 }
 
-/// Whose folder it is.
+/// The identity of a log directory, from `meta.properties`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FolderIdentity {
     /// The node.
     pub node: BrokerId,
     /// The cluster.
     pub cluster_id: Option<String>,
-    /// The folder.
+    /// The directory id.
     pub directory_id: Option<DirectoryId>,
 }
 
-/// What a log folder holds.
+/// The result of checking a log directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FolderReport {
-    /// Whose it is; `None` where it has no `meta.properties`: then it is no log folder, or a broker
-    /// has never used it.
+    /// Its identity. `None` if it has no `meta.properties`, because it is not a log directory or no broker has used it.
     pub identity: Option<FolderIdentity>,
-    /// Whether the proof of a clean stop is there.
+    /// Whether the clean shutdown marker exists.
     pub clean_stop: bool,
-    /// Its partitions, with the metadata's own, in the order of names.
+    /// Its partitions, including the metadata log, sorted by name.
     pub partitions: Vec<(String, PartitionIndex, PathBuf)>,
-    /// What was found about its own files.
+    /// The findings about the directory's own files.
     pub findings: Vec<Finding>,
     recovery_points: Option<Offsets>,
     log_starts: Option<Offsets>,
@@ -68,18 +67,17 @@ pub struct FolderReport {
 }
 
 impl FolderReport {
-    /// Partitions whose folders are gone though their records were on stable storage, with the
-    /// folders that they had.
+    /// Partitions whose directories are missing although they had durable records, with their former paths.
     pub fn lost_partitions(&self) -> &[(String, PartitionIndex, PathBuf)] {
         &self.lost
     }
 
-    /// The topic that the checkpoints of a partition are about, where the folder says so.
+    /// The topic id that a partition's checkpoint entries belong to, if the log directory records it.
     pub fn topic_id(&self, topic: &str, partition: PartitionIndex) -> Option<TopicId> {
         self.topics.get(&(topic.to_owned(), partition.0)).copied()
     }
 
-    /// Finds a partition that names another topic than the one whose records the checkpoints promise.
+    /// Returns a finding if the checkpoints show durable records for this partition, but under a different topic id.
     pub fn check_topic_id(&self, checked: &PartitionReport) -> Option<Finding> {
         let (topic, partition) = checked.partition.as_ref()?;
         let (found, expected) = (checked.topic_id?, self.topic_id(topic, *partition)?);
@@ -92,13 +90,13 @@ impl FolderReport {
         })
     }
 
-    /// What the checkpoints say about a partition.
+    /// A partition's checkpointed state.
     pub fn surroundings(&self, topic: &str, partition: PartitionIndex) -> Surroundings {
         let get = |offsets: &Option<Offsets>| {
             offsets.as_ref()?.get(&(topic.to_owned(), partition.0)).copied()
         };
         Surroundings {
-            // The metadata's own log is not part of the folder's clean stop.
+            // The log directory's clean shutdown does not cover the metadata log.
             clean_stop: self.clean_stop && topic != METADATA_TOPIC,
             recovery_point: get(&self.recovery_points).map(EndOffset),
             log_start: Offset(get(&self.log_starts).unwrap_or(0)),
@@ -107,10 +105,10 @@ impl FolderReport {
     }
 }
 
-/// Reads whose folder it is; `None` where it does not say.
+/// Reads a log directory's identity; `None` if it has no `meta.properties`.
 ///
 /// # Errors
-/// When the file is there and cannot be read, or makes no sense.
+/// The file exists but cannot be read or parsed.
 pub fn folder_identity(
     disk: &dyn Disk,
     folder: &Path,
@@ -126,10 +124,10 @@ pub fn folder_identity(
     }))
 }
 
-/// Checks what a log folder has besides its partitions.
+/// Checks the files of a log directory, excluding the contents of its partitions.
 ///
 /// # Errors
-/// When the folder cannot be read.
+/// The directory cannot be read.
 pub fn check_folder(disk: &dyn Disk, folder: &Path) -> Result<FolderReport, DiskError> {
     let mut report = FolderReport {
         identity: None,
@@ -163,7 +161,7 @@ pub fn check_folder(disk: &dyn Disk, folder: &Path) -> Result<FolderReport, Disk
         }
         match (parse_folder_name(&entry.name), FolderName::parse(&entry.name)) {
             (Some((topic, partition)), _) => report.partitions.push((topic, partition, path)),
-            // A broker keeps a deleted partition for `file.delete.delay.ms`, also over a clean stop.
+            // A broker keeps a deleted partition for `file.delete.delay.ms`, even across a clean shutdown.
             (None, FolderName::Deleted) => {}
             (None, _)
                 if ["-stray", "-future", "-damaged"]
@@ -191,11 +189,10 @@ pub fn check_folder(disk: &dyn Disk, folder: &Path) -> Result<FolderReport, Disk
     Ok(report)
 }
 
-/// Checks the checkpoints of partitions that have no folder. A partition that was never written has
-/// none, and its recovery point is its first offset. Where a checkpoint promises records of a known
-/// topic they are missing, unless one of the `names` in the folder says that the partition was deleted or put
-/// aside: the broker may have crashed before it wrote the checkpoints again. Any other checkpoint is forgotten by
-/// the next start.
+/// Checks the checkpoint entries of partitions that have no directory. A partition that was never written has none, and
+/// its recovery point equals its start offset. If an entry shows durable records of a known topic, they are missing,
+/// unless one of `names` shows that the partition was deleted or moved aside: the broker may have crashed before it
+/// rewrote the checkpoints. The next startup drops all other entries.
 fn check_entries(folder: &Path, names: &BTreeSet<String>, report: &mut FolderReport) {
     for (name, offsets) in
         [(RECOVERY_POINTS, &report.recovery_points), (LOG_STARTS, &report.log_starts)]
@@ -226,7 +223,7 @@ fn check_entries(folder: &Path, names: &BTreeSet<String>, report: &mut FolderRep
                 report.findings.push(Finding::of(folder.join(name), Meaning::Missing, problem));
                 continue;
             }
-            // Where nothing is said to be durable there need not be anything.
+            // An entry at offset 0 covers no records, so its directory need not exist.
             if *offset > 0 && report.clean_stop && topic != METADATA_TOPIC {
                 let problem = format!("it speaks of {topic}-{partition}, which is not there");
                 let finding = Finding::of(folder.join(name), Meaning::Leftover, problem);
@@ -244,12 +241,12 @@ fn offsets(
 ) -> Result<Option<Offsets>, DiskError> {
     let path = folder.join(name);
     let bytes = read_whole(disk, &path, FILE_BYTES_MAX)?;
-    // Apache Kafka makes them empty, and fills them later.
+    // Apache Kafka creates checkpoint files empty, and fills them later.
     let Some(bytes) = bytes.filter(|bytes| !bytes.is_empty()) else { return Ok(None) };
     match parse_offsets(&String::from_utf8_lossy(&bytes)) {
         Ok(offsets) => Ok(Some(offsets)),
         Err(problem) => {
-            // The next start checks every log from its beginning then.
+            // Without this checkpoint, the next startup checks every log from its beginning.
             findings.push(Finding::of(path, Meaning::Rebuildable, problem));
             Ok(None)
         }

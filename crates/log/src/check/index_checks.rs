@@ -1,4 +1,4 @@
-//! Indexes against the batches that go by.
+//! Checks indexes against the batches of a segment scan.
 
 use super::finding::{Finding, Meaning};
 use crate::disk::{Disk, DiskError, read_whole};
@@ -9,31 +9,31 @@ use crate::log::{
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-/// What may be said of a file that is not there, or that ends early.
+/// Whether an index must be complete, or may be missing or end early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Completeness {
     /// The segment is closed, or the log was stopped cleanly.
     Whole,
-    /// The log may be written right now, or was when it ended.
+    /// The log may be in use right now, or was not shut down cleanly.
     SoFar,
 }
 
-/// An `.index` and a `.timeindex` beside the walk through their segment.
+/// Checks an `.index` and a `.timeindex` while their segment is scanned.
 pub(super) struct IndexChecks {
     base: i64,
-    /// The offset of an entry of which the place was right.
+    /// The offset of an entry whose position matched a batch. The offset itself is not verified yet.
     pending: Option<i64>,
     offsets: Index<OffsetEntry>,
     times: Index<TimeEntry>,
 }
 
-/// One of them.
+/// The check of one index file.
 struct Index<E> {
     path: PathBuf,
     there: bool,
     entries: std::iter::Peekable<std::vec::IntoIter<E>>,
     last: Option<E>,
-    /// What is wrong, with the number of the entry's first byte.
+    /// The problem, with the byte position of the entry.
     problem: Option<(Option<u64>, String)>,
     seen: u64,
     entry_bytes: u64,
@@ -51,7 +51,7 @@ impl<E: Copy> Index<E> {
         let there = bytes.is_some();
         let bytes = bytes.unwrap_or_default();
         let (chunks, rest) = bytes.as_chunks::<N>();
-        // Space that was set aside is filled with zeros.
+        // Preallocated space is filled with zeros.
         let entries: Vec<E> = chunks.iter().map(parse).take_while(is_used).collect();
         let mut problem = None;
         if !rest.is_empty() {
@@ -111,7 +111,8 @@ impl IndexChecks {
             disk,
             log.with_extension("index"),
             OffsetEntry::parse,
-            // The first batch has no entry: one comes when some kilobytes went before it.
+            // An all-zero entry is unused: the first batch has no entry, because entries are added only after some
+            // kilobytes.
             |entry| *entry != OffsetEntry::default(),
             |a: &OffsetEntry, b| a.relative < b.relative && a.position < b.position,
         )?;
@@ -125,7 +126,7 @@ impl IndexChecks {
         Ok(Self { base, pending: None, offsets, times })
     }
 
-    /// A batch goes by; `largest` is the largest timestamp up to and with it.
+    /// Checks the entries for the next batch. `largest` is the largest timestamp up to and including it.
     pub fn note(&mut self, found: &Found, largest: i64) {
         let head = &found.head;
         let reached = |entry: &OffsetEntry| u64::from(entry.position) <= found.position;
@@ -143,10 +144,10 @@ impl IndexChecks {
                 self.offsets.fail(format!("it says offset {before}, which ends no batch"));
             }
         }
-        // An entry names the last offset of what was appended together.
+        // An entry holds the last offset of an append, which may have several batches.
         if let Some(offset) = self.pending.take_if(|offset| *offset <= head.last) {
             let records = head.last.saturating_sub(head.base).saturating_add(1);
-            // Of a batch that was compacted, the last one that is left.
+            // In a compacted batch, the entry may point to the last remaining record instead.
             if offset != head.last && i64::from(head.count) == records {
                 self.offsets.fail(format!("it says offset {offset}, which ends no batch"));
             }
@@ -166,14 +167,14 @@ impl IndexChecks {
         }
     }
 
-    /// The segment is over.
+    /// Completes the checks at the end of the segment.
     pub fn finish(mut self, completeness: Completeness, largest: i64, findings: &mut Vec<Finding>) {
         if let Some(offset) = self.pending {
             self.offsets.fail(format!("it says offset {offset}, which ends no batch"));
         }
         if completeness == Completeness::Whole {
             let last = self.times.last.map_or(-1, |entry| entry.timestamp);
-            // An entry that says 0 looks like one that is not used.
+            // An entry with timestamp 0 looks like an unused one.
             if self.times.there && last < largest && largest > 0 {
                 let problem = format!("it ends with {last}, the segment's largest is {largest}");
                 self.times.problem.get_or_insert((None, problem));
@@ -191,8 +192,8 @@ impl IndexChecks {
     }
 }
 
-/// A `.txnindex` against what the segment's markers say. `from` is the first offset whose
-/// transactions are known. The index need not know the batches before `indexed_from`.
+/// Checks a `.txnindex` against the segment's transaction markers. `from` is the first offset whose transactions are
+/// known. The index need not cover the batches before `indexed_from`.
 pub(super) fn check_aborted(
     disk: &dyn Disk,
     log: &Path,

@@ -1,4 +1,5 @@
-//! Reads the journal of a log folder without replaying it. After a crash it knows more than the checkpoints.
+//! Reads a log directory's journal without replaying it. After a crash, the journal is more recent than the
+//! checkpoints.
 
 use super::finding::{Finding, Meaning};
 use super::folder::Surroundings;
@@ -10,14 +11,14 @@ use headwater_types::{PartitionIndex, TopicId};
 use std::collections::BTreeMap;
 use std::path::Path;
 
-/// The journal's knowledge of the logs in its folder.
+/// The state of a log directory's logs according to its journal.
 #[derive(Debug)]
 pub struct JournalReport {
-    /// With each log: whether the journal holds records of it.
+    /// For each log, its known offsets and whether the journal holds records of it.
     logs: BTreeMap<Key, (Known, bool)>,
 }
 
-/// Reads the whole journal of a log folder, and changes nothing. A missing journal is an empty one.
+/// Reads the whole journal of a log directory, and changes nothing. A missing journal counts as empty.
 ///
 /// # Errors
 /// When a file cannot be read.
@@ -25,7 +26,8 @@ pub fn check_journal(disk: &dyn Disk, folder: &Path) -> Result<JournalReport, Di
     Ok(JournalReport { logs: Replay::read(disk, folder, OpenMode::Read)?.into_known() })
 }
 
-/// Finds the files that a start would name in [`LogFolder::damaged_files`](crate::LogFolder::damaged_files), and changes nothing.
+/// Finds the files that startup would list in [`LogFolder::damaged_files`](crate::LogFolder::damaged_files), and
+/// changes nothing.
 ///
 /// # Errors
 /// When a file cannot be read.

@@ -1,12 +1,11 @@
-//! Proves that logs are what they should be, and mends them where they are not.
+//! Verifies and repairs logs.
 //!
-//! Nothing here needs a log to be open. [`check_partition`] reads everything and changes nothing,
-//! also beside a broker that writes: every batch's header, checksum and place in the order, the
-//! indexes, snapshots and epochs against the batches, and what is left from earlier. [`check_folder`]
-//! does the same for the files that a log folder has of its own. [`plan_repair`] says what
+//! Nothing here needs an open log. [`check_partition`] is read-only and can run while a broker writes. It checks each
+//! batch's header, checksum and order, compares the indexes, snapshots and epochs with the batches, and finds leftover
+//! files. [`check_folder`] does the same for a log directory's own files. [`plan_repair`] describes what
 //! [`RepairPlan::execute`] would do.
 //!
-//! What is found is told as [`Finding`]s: which file, which byte, which offsets, and what it means.
+//! Problems are reported as [`Finding`]s, with the file, the byte position, the offsets and the meaning.
 
 mod adopt;
 mod choice;
@@ -32,10 +31,10 @@ pub use repair::{NewEnd, RepairPlan, RepairStep, plan_repair};
 use crate::disk::{Disk, DiskError};
 use std::path::Path;
 
-/// Checks a log folder and every partition in it, and gives all that was found.
+/// Checks a log directory and all its partitions, and returns the findings.
 ///
 /// # Errors
-/// When the folder or a file in it cannot be read.
+/// The directory or a file in it cannot be read.
 pub fn check_whole_folder(disk: &dyn Disk, folder: &Path) -> Result<Vec<Finding>, DiskError> {
     let report = check_folder(disk, folder)?;
     let mut findings = report.findings.clone();

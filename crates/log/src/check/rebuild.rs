@@ -1,4 +1,4 @@
-//! Makes indexes, snapshots and epochs anew from segments that hold whole batches only.
+//! Rebuilds indexes, snapshots and the leader epoch checkpoint from segments that hold only intact batches.
 
 use super::repair::write_if_other;
 use super::shadow::Shadow;
@@ -12,7 +12,7 @@ use std::path::Path;
 /// Log bytes between two entries of an index: Apache Kafka's default.
 const INDEX_INTERVAL_BYTES: u32 = 4096;
 
-/// What is to be made anew.
+/// The files to rebuild.
 #[derive(Debug, Default)]
 pub(super) struct Wanted {
     /// Indexes of segments.
@@ -28,7 +28,8 @@ impl Wanted {
     }
 }
 
-/// Makes it anew. Producers from before the first segment are told by one of the `right` snapshots.
+/// Rebuilds the `wanted` files. The producer state from before the first segment comes from one of the valid snapshots
+/// in `right`.
 pub(super) fn rebuild(
     disk: &dyn Disk,
     folder: &Path,
@@ -71,7 +72,7 @@ pub(super) fn rebuild(
             true => Vec::new(),
             false => crate::log::aborted_checksum(&indexes.aborted),
         };
-        // The index whose absence is seen by everybody comes last.
+        // Write the offset index last, because its absence is always noticed.
         for (kind, bytes) in [
             (FileKind::TxnIndex, indexes.aborted),
             (FileKind::TxnChecksum, checksum),

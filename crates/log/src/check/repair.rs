@@ -1,9 +1,9 @@
-//! Mends a log: what is broken is taken out and kept beside, headers are put right, and what is told
-//! from the batches is made anew.
+//! Repairs a log: moves damaged bytes into side files, corrects batch headers, and rebuilds the files that are derived
+//! from the batches.
 //!
-//! A segment is written anew under `.cleaned`, synced, becomes `.swap` and then takes its place, with
-//! the folder synced in between: after a crash at any point there is one whole segment or the other,
-//! and doing it again ends in the same files. A batch that is whole is never lost.
+//! A segment is rewritten as `.cleaned`, synced, renamed to `.swap` and then to its final name, with directory syncs in
+//! between. A crash at any point leaves either the old or the new segment complete, and a repeated repair produces the
+//! same files. An intact batch is never lost.
 
 use super::finding::{Finding, Meaning, OffsetRange};
 use super::folder::Surroundings;
@@ -29,16 +29,16 @@ pub enum RepairStep {
     TakeOut {
         /// The segment.
         file: PathBuf,
-        /// Where they begin.
+        /// The position of the first removed byte.
         position: u64,
-        /// How many.
+        /// The number of removed bytes.
         bytes: u64,
-        /// The offsets that are not there afterwards.
+        /// The offsets that are lost.
         offsets: Option<OffsetRange>,
         /// Whether they are only the end of a write that was never finished.
         is_torn_tail: bool,
     },
-    /// A batch's header is put right; its records stay as they are.
+    /// A batch's header is corrected. Its records do not change.
     MendHeader {
         /// The segment.
         file: PathBuf,
@@ -46,10 +46,10 @@ pub enum RepairStep {
         position: u64,
         /// Its offsets afterwards.
         offsets: Option<OffsetRange>,
-        /// What is wrong with it.
+        /// A description of the problem.
         problem: String,
     },
-    /// A file is made anew from the batches.
+    /// A file is rebuilt from the batches.
     Rebuild {
         /// The file.
         file: PathBuf,
@@ -59,7 +59,7 @@ pub enum RepairStep {
         /// The file.
         file: PathBuf,
     },
-    /// A rewritten file takes its place.
+    /// A rewritten `.swap` file is renamed to its final name.
     FinishSwap {
         /// The file.
         file: PathBuf,
@@ -95,14 +95,14 @@ impl fmt::Display for RepairStep {
     }
 }
 
-/// Where a log goes on that has lost its end, or all of its files.
+/// Where a log continues after it has lost its tail, or all of its files.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NewEnd {
     /// The next record gets this offset.
     pub at: EndOffset,
     /// The records that were on stable storage and are gone.
     pub lost: OffsetRange,
-    /// No segment is left: the log begins anew, empty.
+    /// No segment is left, so the log restarts empty.
     pub begins_anew: bool,
 }
 
@@ -116,7 +116,7 @@ impl fmt::Display for NewEnd {
     }
 }
 
-/// What a repair of one partition would do.
+/// The plan for repairing one partition.
 #[derive(Debug)]
 pub struct RepairPlan {
     examined: Examined,
@@ -126,11 +126,10 @@ pub struct RepairPlan {
     left: Vec<Finding>,
 }
 
-/// Checks a partition's folder and plans its repair; changes nothing. A folder that is missing is an
-/// empty one.
+/// Checks a partition directory and plans its repair, without changing anything. A missing directory counts as empty.
 ///
 /// # Errors
-/// When the folder or a file in it cannot be read.
+/// The directory or a file in it cannot be read.
 pub fn plan_repair(
     disk: &dyn Disk,
     folder: &Path,
@@ -150,17 +149,17 @@ pub fn plan_repair(
 }
 
 impl RepairPlan {
-    /// What was found.
+    /// The report of the check.
     pub fn report(&self) -> &PartitionReport {
         &self.examined.report
     }
 
-    /// What will be done, in order.
+    /// The planned steps, in order.
     pub fn steps(&self) -> &[RepairStep] {
         &self.steps
     }
 
-    /// Where the log goes on, if its end is lost.
+    /// Where the log continues, if its tail is lost.
     pub fn new_end(&self) -> Option<NewEnd> {
         self.new_end
     }
@@ -170,7 +169,7 @@ impl RepairPlan {
         self.steps.is_empty() && self.new_end.is_none()
     }
 
-    /// What was found and cannot be mended here.
+    /// The findings that this repair cannot fix.
     pub fn left(&self) -> &[Finding] {
         &self.left
     }
@@ -192,11 +191,11 @@ impl RepairPlan {
         self.steps.iter().filter_map(lost).chain(lost_end).collect()
     }
 
-    /// Where the log goes on after a finding that its end is missing.
+    /// Where the log continues, if `finding` reports a missing tail.
     fn new_end_after(&self, finding: &Finding) -> Option<NewEnd> {
         let lost = finding.offsets.filter(|_| finding.meaning == Meaning::Missing)?;
         let begins_anew = self.examined.segments.is_empty();
-        // Offsets that consumers have committed must not come again where all is lost.
+        // If all segments are lost, skip their offsets, so that offsets which consumers have committed are not reused.
         let at = if begins_anew { lost.end? } else { self.examined.report.end };
         Some(NewEnd { at, lost, begins_anew })
     }
@@ -233,7 +232,7 @@ impl RepairPlan {
                     offsets: finding.offsets,
                     is_torn_tail: finding.meaning == Meaning::TornTail,
                 },
-                // The batches of an overlap are findings of their own.
+                // An overlap needs no step, because its batches have their own findings.
                 (Meaning::Damaged, Some(FileName::Live { kind: FileKind::Log, .. })) => continue,
                 (Meaning::WrongHeader, _) => RepairStep::MendHeader {
                     file,
@@ -254,7 +253,7 @@ impl RepairPlan {
                     RepairStep::FinishSwap { file }
                 }
                 (Meaning::Leftover, _) => RepairStep::Remove { file },
-                // The next start knows what to write there.
+                // No step is needed. The next startup writes a missing `partition.metadata`.
                 (Meaning::Rebuildable | Meaning::KeptAside | Meaning::Stray, _) => continue,
                 (
                     Meaning::Unreadable | Meaning::Damaged | Meaning::Missing | Meaning::TornTail,
@@ -275,14 +274,14 @@ impl RepairPlan {
         });
     }
 
-    /// A snapshot is made anew where a segment begins, and at the end of the log. Behind the end it
-    /// would be of batches that are lost.
+    /// A snapshot is rebuilt only at a segment's base offset or at the log end. Beyond the end, it would describe lost
+    /// batches.
     fn may_have_snapshot(&self, at: i64) -> bool {
         let end = self.examined.report.end.0;
         at == end || at < end && self.examined.segments.contains_key(&at)
     }
 
-    /// What a change of a segment makes wrong beside it.
+    /// Adds steps for the indexes and snapshots that the segment edits invalidate.
     fn rebuild_behind_edits(&mut self) {
         let folder = self.examined.report.folder.clone();
         let edited: Vec<i64> = self
@@ -297,8 +296,8 @@ impl RepairPlan {
                 self.steps.push(RepairStep::Rebuild { file: file_path(&folder, *base, kind) });
             }
         }
-        // What producers did in what is lost is not to be remembered: told from the batches that are
-        // left when it is needed.
+        // Remove later snapshots, because they include producer state from the lost batches. The state is rebuilt from
+        // the remaining batches when needed.
         let cut = self
             .examined
             .segments
@@ -311,11 +310,11 @@ impl RepairPlan {
         }
     }
 
-    /// Does it, durably. The caller sees to it that nobody else uses the log. Returns what was found
-    /// after it: nothing that could be mended.
+    /// Executes the plan durably. The caller must have exclusive access to the log. Returns the report of a second
+    /// check, which has no repairable findings left.
     ///
     /// # Errors
-    /// When a file cannot be read or written: what was done is whole, and doing it again goes on.
+    /// A file cannot be read or written. Completed steps remain valid, and another repair continues from there.
     pub fn execute(
         mut self,
         disk: &dyn Disk,
@@ -328,13 +327,13 @@ impl RepairPlan {
             if new_end.begins_anew {
                 self.around.log_start = Offset(new_end.at.0);
                 disk.create_folder(&folder)?;
-                // Its name tells the next start at which offset the log goes on.
+                // The empty segment's name gives the next startup the offset at which the log continues.
                 write_whole_durably(disk, &file_path(&folder, new_end.at.0, FileKind::Log), &[])?;
                 self.examined.segments.insert(new_end.at.0, (0, Vec::new()));
             }
         }
         if finish_swaps(disk, &folder, &disk.list(&folder)?)? {
-            // What was examined is not what is there.
+            // Finishing the swaps changed the segments, so plan again.
             return plan_repair(disk, &folder, &self.around, progress)?.execute(disk, progress);
         }
         let mut wanted = Wanted::default();
@@ -349,7 +348,8 @@ impl RepairPlan {
                         }
                         Some(FileName::Live { base, kind }) => {
                             wanted.indexes.insert((base, kind));
-                            // A repair that was broken off behind the swap leaves none.
+                            // A repair that was interrupted after the swap leaves no indexes, so rebuild them all if
+                            // one is missing.
                             let missing = disk.open(file, OpenMode::Read);
                             if missing.is_err_and(|error| error.is_not_found()) {
                                 wanted.indexes.extend(INDEXES.map(|kind| (base, kind)));
@@ -412,7 +412,7 @@ fn give_up_missing(
     Ok(report)
 }
 
-/// Writes a segment anew with its edits.
+/// Rewrites a segment with its edits.
 fn rewrite(
     disk: &dyn Disk,
     folder: &Path,
@@ -443,7 +443,7 @@ fn rewrite(
     }
     copy(&*file, from, length, &*cleaned, &mut to)?;
     cleaned.sync()?;
-    // Indexes first: without one it is made anew, with one of another segment it may be believed.
+    // Remove the indexes first: a missing index is rebuilt, but a stale one might be trusted.
     for kind in INDEXES {
         let index = file_path(folder, base, kind);
         disk.forget_shared(&index);
@@ -458,7 +458,7 @@ fn rewrite(
     disk.run(&DiskTask::SyncFolder(folder.to_owned()))
 }
 
-/// Keeps the bytes that an edit takes away.
+/// Saves the bytes that an edit removes in a side file.
 fn keep_aside(
     disk: &dyn Disk,
     file: &dyn DiskFile,
@@ -479,7 +479,7 @@ fn keep_aside(
         let aside = with_suffix(path, &suffix);
         match disk.open(&aside, OpenMode::Read) {
             Ok(kept) if same(file, edit.position, end, &*kept)? => return Ok(()),
-            // Of another repair.
+            // This file is from another repair, so try the next name.
             Ok(_) => number += 1,
             Err(error) if error.is_not_found() => {
                 let temporary = with_suffix(&aside, ".tmp");
@@ -514,7 +514,7 @@ fn same(file: &dyn DiskFile, from: u64, end: u64, other: &dyn DiskFile) -> Resul
     Ok(true)
 }
 
-/// Copies a range to a place, which moves on.
+/// Copies a byte range to the position `to`, and advances `to`.
 pub(super) fn copy(
     from_file: &dyn DiskFile,
     from: u64,
@@ -544,7 +544,7 @@ pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// Makes all files of a folder durable, and their names.
+/// Syncs all files in a directory, and the directory itself.
 pub(super) fn sync_all(disk: &dyn Disk, folder: &Path) -> Result<(), DiskError> {
     for entry in disk.list(folder)?.into_iter().filter(|entry| !entry.is_folder) {
         disk.open(&folder.join(entry.name), OpenMode::ReadWrite)?.sync()?;
@@ -552,7 +552,7 @@ pub(super) fn sync_all(disk: &dyn Disk, folder: &Path) -> Result<(), DiskError> 
     disk.run(&DiskTask::SyncFolder(folder.to_owned()))
 }
 
-/// Writes a file unless it holds just that.
+/// Writes a file unless it already has this content.
 pub(super) fn write_if_other(
     disk: &dyn Disk,
     path: &Path,

@@ -1,18 +1,18 @@
-//! Derives the files beside a log from its batches.
+//! Derives a log's indexes, producer state and leader epochs from its batches.
 
 use crate::config::LogConfig;
 use crate::log::parts::{Active, EpochCache, Producers, aborted_to_bytes};
 use crate::log::{AbortedTransaction, Found, Marker, SnapshotLine, TailBudget};
 use std::sync::Arc;
 
-/// Producers, epochs and one segment's indexes, as they grow with the batches.
+/// The producer state, the leader epochs and one segment's indexes, built up batch by batch.
 pub(super) struct Shadow {
     config: LogConfig,
     budget: Arc<TailBudget>,
     active: Active,
     pub producers: Producers,
     pub epochs: EpochCache,
-    /// Transactions whose abortion stands in the segment.
+    /// The transactions whose abort markers are in the segment.
     pub aborted: Vec<AbortedTransaction>,
     /// The end of the last batch that a compaction has changed, or 0. Snapshots and indexes may name removed records.
     pub compacted_to: i64,
@@ -22,7 +22,7 @@ pub(super) struct Shadow {
 pub(super) struct Indexes {
     pub offsets: Vec<u8>,
     pub times: Vec<u8>,
-    /// Empty where there shall be no file.
+    /// Empty if the segment needs no `.txnindex`.
     pub aborted: Vec<u8>,
 }
 
@@ -46,7 +46,7 @@ impl Shadow {
         self.aborted.clear();
     }
 
-    /// A batch goes by; `marker` is that of a control batch.
+    /// Applies the next batch. `marker` is set for a control batch.
     pub fn note(&mut self, found: &Found, marker: Option<&Marker>) {
         let head = &found.head;
         if i64::from(head.count) <= head.last - head.base || head.delete_horizon_ms().is_some() {
@@ -57,8 +57,8 @@ impl Shadow {
         self.active.note(head, &self.config);
     }
 
-    /// Whether a line of a snapshot says what the batches between two offsets did. The batches
-    /// before `from` are not known; a producer that is not named has expired.
+    /// Whether a snapshot entry matches the batches between `from` and `at`. The batches before `from` are unknown. A
+    /// producer without an entry has expired.
     pub fn agrees_with(&self, line: &SnapshotLine, from: i64, at: i64) -> bool {
         let was_compacted = self.compacted_to > 0;
         let entry = self.producers.get(line.producer);

@@ -1,11 +1,11 @@
-//! Walks a segment that may hold anything, and goes on behind what is broken.
+//! Scans a segment that may hold arbitrary bytes, and continues after damaged parts.
 //!
-//! The checksum of a batch does not cover its first 17 bytes: base offset, length, epoch, format.
-//! Where only those are wrong, the records are whole and the header is told from its neighbours: a
-//! [`Piece::Mendable`]. What cannot be told so is a [`Piece::Broken`] up to the next whole batch.
+//! A batch's checksum does not cover its first 17 bytes: base offset, length, leader epoch and magic. If only those are
+//! wrong, the records are intact and the header is inferred from the neighbouring batches: a [`Piece::Mendable`]. Any
+//! other damage is a [`Piece::Broken`] up to the next intact batch.
 //!
-//! A batch with a wrong base offset and a batch that a stray write put over another look alike. They differ
-//! only in this: the stray one stands elsewhere in the log too.
+//! A batch with a wrong base offset looks like a batch that a misdirected write put over another. The only difference
+//! is that the misdirected batch also appears elsewhere in the log.
 
 use super::choice::{Chosen, Place, is_out_of_order};
 use crate::disk::{DiskError, DiskFile};
@@ -13,7 +13,7 @@ use crate::log::parts::{EpochCache, HEAD_BYTES, Head, WINDOW_LOOKUP, relative};
 use crate::log::{Found, Scanner, Step, WINDOW_WHOLE};
 use headwater_types::Offset;
 
-/// What is known about a segment before it is walked.
+/// The information about a segment that is known before the scan.
 #[derive(Clone, Debug)]
 pub(super) struct Bounds {
     /// The offset in its name.
@@ -22,34 +22,34 @@ pub(super) struct Bounds {
     pub next_base: Option<i64>,
     /// Where the log ends, where that is known.
     pub known_end: Option<i64>,
-    /// Epoch of what follows behind the segment, where that is known.
+    /// The leader epoch that follows the segment, if it is known.
     pub next_epoch: Option<i32>,
-    /// What the file of epochs says, where there is one.
+    /// The leader epoch checkpoint, if there is one.
     pub epochs: Option<EpochCache>,
 }
 
-/// One step.
+/// The result of one step of the scan.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Piece {
-    /// A batch in its place.
+    /// An intact batch with plausible offsets.
     Good(Found),
-    /// A batch with what its header should say.
+    /// A repairable batch, with its corrected header.
     Mendable { found: Found, problem: String },
-    /// No batch.
+    /// Bytes that are not a usable batch.
     Broken(Broken),
 }
 
-/// Bytes that are no batch, or one that is damaged or out of place.
+/// Bytes that are not a batch, or a batch that is damaged or misplaced.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Broken {
     pub position: u64,
     pub end: u64,
     /// The first offset that is missing.
     pub first: i64,
-    /// Where the log goes on, where that is known.
+    /// The offset at which the log continues, if it is known.
     pub until: Option<i64>,
     pub problem: String,
-    /// Whether a whole batch stands behind it in the same segment.
+    /// Whether an intact batch follows in the same segment.
     pub followed: bool,
 }
 
@@ -59,19 +59,19 @@ pub(super) struct Walker<'a> {
     scanner: Scanner<'a>,
     length: u64,
     bounds: Bounds,
-    /// Every offset before it has gone by.
+    /// The next expected offset.
     expected: i64,
     /// Epoch of the batch before.
     epoch: i32,
-    /// Made where something is first amiss.
+    /// The batches that belong to the log. Computed at the first anomaly.
     chosen: Option<Chosen>,
 }
 
-/// Bytes looked through at a time for the next batch.
+/// The number of bytes read at a time in the search for the next batch.
 const RESYNC_BYTES: usize = 1 << 20;
 
 impl<'a> Walker<'a> {
-    /// `expected` and `epoch` are what the segments before ended with.
+    /// `expected` and `epoch` are the end offset and leader epoch of the preceding segments.
     pub fn new(
         file: &'a dyn DiskFile,
         length: u64,
@@ -90,7 +90,7 @@ impl<'a> Walker<'a> {
         }
     }
 
-    /// Behind the last offset that went by.
+    /// The offset after the last scanned batch.
     pub fn expected(&self) -> i64 {
         self.expected
     }
@@ -120,7 +120,7 @@ impl<'a> Walker<'a> {
                 self.expected = found.head.last.saturating_add(1);
                 self.epoch = self.epoch.max(found.head.epoch);
             }
-            // Behind it the scanner must begin anew.
+            // Restart the scanner after the damaged bytes.
             Piece::Broken(broken) => {
                 self.scanner = Scanner::new(self.file, broken.end, self.length, WINDOW_WHOLE);
             }
@@ -128,7 +128,7 @@ impl<'a> Walker<'a> {
         Ok(Some(piece))
     }
 
-    /// A batch whose checksum is right: is it where it belongs?
+    /// Checks whether the offsets of a batch with a valid checksum fit its position.
     fn place(&mut self, found: Found) -> Result<Piece, DiskError> {
         let head = found.head;
         if head.base == self.expected && self.fits(&head, None) {
@@ -165,8 +165,8 @@ impl<'a> Walker<'a> {
         }))
     }
 
-    /// Whether a batch is a copy of one that stands in its own place: a write that went astray must
-    /// not be given the offsets of what it overwrote.
+    /// Whether the same batch also appears elsewhere in the segment. A misdirected copy must not get the offsets of the
+    /// batch that it overwrote.
     fn stands_elsewhere(&self, found: &Found) -> Result<bool, DiskError> {
         for from in [0, found.end()] {
             let mut scanner = Scanner::new(self.file, from, self.length, WINDOW_WHOLE);
@@ -180,7 +180,7 @@ impl<'a> Walker<'a> {
         Ok(false)
     }
 
-    /// The batch at the offset where it alone closes the gap between its neighbours.
+    /// The batch with corrected offsets, if it exactly fills the gap between its neighbours.
     fn mended(&self, found: &Found, until: Option<i64>) -> Option<Found> {
         let span = found.head.last.checked_sub(found.head.base)?;
         let last = self.expected.checked_add(span)?;
@@ -200,7 +200,7 @@ impl<'a> Walker<'a> {
             let goes_on = next.is_some_and(|next| self.is_plausible(&next.head));
             end = (goes_on || found.end() == self.length).then_some(found.end());
         }
-        // What its length says is as doubtful as the rest of it: a whole batch may begin before.
+        // The length field may be damaged too, so an intact batch may begin before the declared end.
         let next = self.resync(position.saturating_add(1))?;
         let end = end.map_or(next, |end| end.min(next));
         let until = self.goes_on(end)?;
@@ -208,7 +208,7 @@ impl<'a> Walker<'a> {
             self.scanner = Scanner::new(self.file, end, self.length, WINDOW_WHOLE);
             return Ok(Piece::Mendable { found, problem: problem.to_owned() });
         }
-        // Its neighbours are worth more than what a damaged batch says of itself.
+        // Trust the offsets of the neighbours over those in the damaged header.
         let own = believed.map(|found| found.head).filter(|head| head.base >= self.expected);
         let (first, until) = match (until, own) {
             (None, Some(head)) => (head.base, Some(head.last.saturating_add(1))),
@@ -224,7 +224,8 @@ impl<'a> Walker<'a> {
         }))
     }
 
-    /// Whether the bytes up to `end` are a batch under a wrong length, format or offset.
+    /// Returns the corrected batch if the bytes up to `end` are a batch whose only errors are in its length, magic or
+    /// base offset.
     fn mend_length(
         &mut self,
         position: u64,
@@ -259,7 +260,7 @@ impl<'a> Walker<'a> {
         Ok(fits.then_some(found))
     }
 
-    /// An epoch that is lower than the one before, or that those behind take back, is wrong.
+    /// Corrects a leader epoch that is lower than the previous one, or too high for the following batches.
     fn check_epoch(&mut self, piece: Piece) -> Result<Piece, DiskError> {
         let (found, problem) = match piece {
             Piece::Good(found) => (found, None),
@@ -286,8 +287,8 @@ impl<'a> Walker<'a> {
         })
     }
 
-    /// The right epoch of a batch whose own is higher than all before, and wrong. Believed, a wrong
-    /// one would make those of all batches behind it wrong.
+    /// The correct epoch for a batch whose epoch is higher than all earlier ones, if that epoch is wrong. Trusting a
+    /// wrong epoch would make those of all following batches look wrong.
     fn epoch_instead(&mut self, found: &Found) -> Result<Option<i32>, DiskError> {
         let (before, epoch) = (self.epoch, found.head.epoch);
         let epochs = self.bounds.epochs.as_ref();
@@ -301,7 +302,8 @@ impl<'a> Walker<'a> {
         let behind = places.iter().map(|place| place.epoch).chain(next_epoch);
         let behind: Vec<i32> = behind.filter(|next| *next >= before.max(0)).collect();
         let Some(first) = behind.iter().copied().find(|next| *next < epoch) else {
-            // The file was written when the segment was closed.
+            // For the last batch of a closed segment, trust the epoch checkpoint, which was written when the segment
+            // was closed.
             let is_last = behind.is_empty() && next_base.is_some();
             return Ok(known.filter(|known| is_last && (before.max(0)..epoch).contains(known)));
         };
@@ -312,7 +314,7 @@ impl<'a> Walker<'a> {
         Ok(Some(known.unwrap_or(if before < 0 { first } else { before })))
     }
 
-    /// Where offsets go on behind a position.
+    /// The offset at which the log continues after the position `end`.
     fn until(&self, end: u64, follower: Option<i64>) -> Option<i64> {
         let at_end = end >= self.length;
         let behind = self.bounds.next_base.or(self.bounds.known_end.filter(|_| at_end));
@@ -320,14 +322,15 @@ impl<'a> Walker<'a> {
     }
 
     fn fits(&self, head: &Head, until: Option<i64>) -> bool {
-        // Kafka before 2.0 has compacted small segments into some that go further.
+        // A closed segment may exceed the range of relative offsets, because compaction in Kafka before 2.0 merged
+        // small segments that way.
         (relative(self.bounds.base, head.last).is_some() || self.bounds.next_base.is_some())
             && head.base >= self.bounds.base
             && self.bounds.next_base.is_none_or(|next| head.last < next)
             && until.is_none_or(|until| head.last < until)
     }
 
-    /// Whether a header that was come upon by chance may be one.
+    /// Whether bytes found by a search are plausible as a batch header.
     fn is_plausible(&self, head: &Head) -> bool {
         let records = head.last.saturating_sub(head.base).saturating_add(1);
         head.base >= self.expected
@@ -337,7 +340,7 @@ impl<'a> Walker<'a> {
             && i64::from(head.count) <= records
     }
 
-    /// The whole batch at a position, whatever its offsets.
+    /// The intact batch at a position, regardless of its offsets.
     fn good_at(&self, position: u64) -> Result<Option<Found>, DiskError> {
         let mut scanner = Scanner::new(self.file, position, self.length, WINDOW_LOOKUP);
         match scanner.step()? {
@@ -346,22 +349,22 @@ impl<'a> Walker<'a> {
         }
     }
 
-    /// Where the log goes on behind something broken, or the end of the segment.
+    /// The position of the next chosen batch after damage, or the end of the segment.
     fn resync(&mut self, from: u64) -> Result<u64, DiskError> {
         let length = self.length;
         Ok(self.chosen(from)?.behind(from).map_or(length, |place| place.position))
     }
 
-    /// Where offsets go on behind a position.
+    /// The offset at which the log continues after the position `end`.
     fn goes_on(&mut self, end: u64) -> Result<Option<i64>, DiskError> {
         Ok(match self.chosen(end)?.behind(end).map(|place| place.base) {
             Some(next) => self.until(end, Some(next)),
-            // Whatever is there goes.
+            // No chosen batch follows, so the rest of the segment will be removed.
             None => self.until(self.length, None),
         })
     }
 
-    /// The batches from a position on that belong together.
+    /// The batches that belong to the log, from the position `from` on.
     fn chosen(&mut self, from: u64) -> Result<&Chosen, DiskError> {
         if self.chosen.is_none() {
             let mut found = Vec::new();
@@ -378,7 +381,7 @@ impl<'a> Walker<'a> {
                     }
                     Step::Batch(next) => next.position,
                 };
-                // One that went astray may end within the one behind it.
+                // Search from inside the last intact batch, because a misdirected batch may overlap the next one.
                 let within = newest.as_ref().map_or(broken_at, |newest| newest.position);
                 let Some(next) = self.search(within.saturating_add(1), broken_at)? else { break };
                 found.extend(self.may_belong(&next));
@@ -395,8 +398,7 @@ impl<'a> Walker<'a> {
         fits.then(|| Place::of(found))
     }
 
-    /// The first whole batch at or behind a position that may be one of the log's and ends behind
-    /// another position.
+    /// Finds the first intact and plausible batch that starts at or after `from` and ends after `behind`.
     fn search(&self, from: u64, behind: u64) -> Result<Option<Found>, DiskError> {
         let mut buffer = vec![0; RESYNC_BYTES + HEAD_BYTES];
         let mut checker = Scanner::new(self.file, from, self.length, WINDOW_LOOKUP);
@@ -407,7 +409,7 @@ impl<'a> Walker<'a> {
             let is_last = at.saturating_add(read as u64) >= self.length;
             let skips = if is_last { read } else { read.saturating_sub(HEAD_BYTES) };
             for skip in 0..skips {
-                // The format's byte rules out nearly all places at once.
+                // The magic byte quickly rules out nearly all positions.
                 if bytes.get(skip + 16).is_none_or(|format| *format > 2) {
                     continue;
                 }
@@ -430,7 +432,7 @@ impl<'a> Walker<'a> {
     }
 }
 
-/// The header's bytes as they should be: what the checksum does not cover.
+/// Encodes the header fields that the checksum does not cover.
 pub(super) fn header_bytes(head: &Head) -> Vec<u8> {
     let length = i32::try_from(head.size.saturating_sub(12)).unwrap_or(i32::MAX);
     let mut bytes = Vec::with_capacity(17);

@@ -12,7 +12,7 @@ pub(super) struct AlignedBuffer {
 }
 
 impl AlignedBuffer {
-    /// Replaces the content with so many zeros, and returns them.
+    /// Replaces the content with `bytes` zeros, and returns them.
     pub fn reset(&mut self, bytes: usize) -> &mut [u8] {
         self.memory.clear();
         self.memory.reserve_exact(PIECE_BYTES + BLOCK_BYTES);
@@ -43,7 +43,7 @@ impl AlignedBuffer {
         Ok(())
     }
 
-    /// Cuts the content, or pads it with zeros.
+    /// Truncates the content, or pads it with zeros.
     pub fn resize(&mut self, bytes: usize) {
         self.memory.resize(self.start + bytes, 0);
     }

@@ -16,7 +16,8 @@ pub(crate) struct BlockAppender {
 }
 
 impl BlockAppender {
-    /// The file was changed in another way, or the next append goes to another file.
+    /// Drops the cached block. Call it when the file was changed in another way, or the next append goes to another
+    /// file.
     pub fn forget(&mut self) {
         self.end = None;
     }

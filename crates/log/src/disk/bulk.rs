@@ -1,8 +1,8 @@
-//! Reads and writes large files from front to back, past the memory in which the system keeps files.
+//! Reads and writes large files sequentially, bypassing the page cache.
 //!
-//! What goes through that memory costs two to three times the CPU time, takes the place of what others
-//! read, and comes to the disk at once when the file is synced, in front of whoever else waits for it.
-//! Here it goes piece by piece; only the end of a new file, or all of a small one, stays in memory.
+//! Buffered I/O costs two to three times the CPU time and evicts other readers' data. A sync also flushes it all at
+//! once, ahead of other waiting I/O. This module transfers one piece at a time instead. Only the end of a new file, or
+//! all of a small one, stays in the page cache.
 
 use super::aligned::AlignedBuffer;
 use super::{DiskError, DiskFile, Pace};
@@ -10,27 +10,27 @@ use bytes::Bytes;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// What the memory of a read or write, its length and its place in the file are multiples of, in bytes.
+/// The alignment of direct I/O in bytes, for the buffer address, the length and the file position.
 pub(super) const BLOCK_BYTES: usize = 4096;
-/// Written at once. Twice as much would save little, and be longer in others' way.
+/// The size of one write. Doubling it would save little, and would block other I/O for longer.
 pub(super) const PIECE_BYTES: usize = 1 << 20;
 
-/// A file that is being read. What was not taken of one piece stands in front of the next.
+/// Reads a file in pieces. The unconsumed bytes of one piece are kept in front of the next.
 #[derive(Debug)]
 pub(crate) struct BulkReader {
     file: Arc<dyn DiskFile>,
     pace: Pace,
-    /// Where to stop.
+    /// The file position at which to stop.
     size: u64,
     piece_bytes: usize,
     memory: Memory,
-    /// What of the memory was read and not taken yet.
+    /// The range of `memory` that is read but not consumed yet.
     held: Range<usize>,
-    /// Where in the file that begins.
+    /// The file position of the first unconsumed byte.
     position: u64,
 }
 
-/// Memory that is written again as soon as nobody looks at it any more.
+/// A buffer that is reused once no slice refers to it.
 #[derive(Clone, Debug, Default)]
 struct Memory(Arc<Vec<u8>>);
 
@@ -41,13 +41,15 @@ impl AsRef<[u8]> for Memory {
 }
 
 impl BulkReader {
-    /// For the first `size` bytes of a file that nobody else uses meanwhile, about so many at once.
+    /// Reads the first `size` bytes of a file, about `piece_bytes` at a time. The caller must have exclusive use of the
+    /// file.
     pub fn new(file: Arc<dyn DiskFile>, size: u64, piece_bytes: usize, pace: Pace) -> Self {
         let piece_bytes = piece_bytes.min(usize::try_from(size).unwrap_or(usize::MAX));
         Self { file, pace, size, piece_bytes, memory: Memory::default(), held: 0..0, position: 0 }
     }
 
-    /// Before the first read: begins with the block that has this position. Returns the bytes of the block before it.
+    /// Seeks to the block that contains `position`, and returns the offset of `position` in that block. Call it before
+    /// the first read.
     pub fn start_near(&mut self, position: u64) -> usize {
         let before = position % BLOCK_BYTES as u64;
         self.position = position - before;
@@ -59,38 +61,37 @@ impl BulkReader {
         &*self.file
     }
 
-    /// Where what comes next begins.
+    /// The file position of the first unconsumed byte.
     pub fn position(&self) -> u64 {
         self.position
     }
 
-    /// Whether all was taken.
+    /// Whether all bytes are consumed.
     pub fn is_at_end(&self) -> bool {
         self.position >= self.size
     }
 
-    /// Takes so many bytes.
+    /// Consumes `bytes` bytes.
     pub fn take(&mut self, bytes: usize) {
         let bytes = bytes.min(self.held.len());
         self.held.start += bytes;
         self.position += bytes as u64;
     }
 
-    /// Reads another piece, and more where `wanted` bytes are not there with that. Returns what was not
-    /// taken yet.
+    /// Reads another piece, or more if needed to hold `wanted` bytes. Returns all unconsumed bytes.
     pub fn read(&mut self, wanted: usize) -> Result<Bytes, DiskError> {
         let before = self.held.len();
         let from = self.position + before as u64;
         let left = usize::try_from(self.size.saturating_sub(from)).unwrap_or(usize::MAX);
         let more = wanted.saturating_sub(before).max(self.piece_bytes);
-        // What comes after it begins where a block may, or it could not be read past the memory.
+        // Round up to whole blocks, so that the next read is aligned for direct I/O.
         let more = more.next_multiple_of(BLOCK_BYTES).min(left);
-        // Blocks begin where blocks may, and what is there already ends in front of them.
+        // The new blocks go to an aligned address, directly after the bytes already held.
         let front = before.next_multiple_of(BLOCK_BYTES);
         let blocks = more.next_multiple_of(BLOCK_BYTES);
         let needed = BLOCK_BYTES + front + blocks;
         if self.memory.0.len() < needed || Arc::get_mut(&mut self.memory.0).is_none() {
-            // With room for what may be in front the next time.
+            // Leave room for the next read's unconsumed bytes.
             let mut memory = vec![0; needed + self.piece_bytes];
             let held = self.memory.0.get(self.held.clone()).unwrap_or_default();
             if let Some(room) = memory.get_mut(..held.len()) {
@@ -113,7 +114,7 @@ impl BulkReader {
     }
 }
 
-/// A file that is being written. What was pushed is in the file after [`BulkWriter::finish`].
+/// Writes a file in pieces. All pushed bytes are in the file after [`BulkWriter::finish`].
 #[derive(Debug)]
 pub(crate) struct BulkWriter {
     file: Arc<dyn DiskFile>,
@@ -124,7 +125,7 @@ pub(crate) struct BulkWriter {
 }
 
 impl BulkWriter {
-    /// For an empty file that nobody else uses meanwhile.
+    /// The file must be empty, and the caller must have exclusive use of it.
     pub fn new(file: Arc<dyn DiskFile>, pace: Pace) -> Self {
         let mut buffer = AlignedBuffer::default();
         buffer.reset(0);
@@ -159,7 +160,7 @@ mod tests {
     use super::*;
     use crate::disk::{Disk, DiskOptions, MemoryDisk, OpenMode, RealDisk};
 
-    /// Lengths around those of blocks and pieces, and what has them.
+    /// File contents with lengths around the block and piece sizes.
     fn texts() -> impl Iterator<Item = Vec<u8>> {
         let lengths =
             [0, 1, 4095, 4096, 4097, PIECE_BYTES, PIECE_BYTES + 1, 3 * PIECE_BYTES + 5000];

@@ -1,7 +1,7 @@
-//! Large files are read and written so that others need not wait for it.
+//! Throttles bulk I/O on large files, so that it does not delay syncs.
 //!
-//! A sync takes as long as what the disk was told to do before it. While somebody syncs, blocks
-//! therefore go in small parts, and the disk is left alone for most of the time between them.
+//! A sync waits for all I/O that was queued on the disk before it. So while syncs are happening, bulk I/O runs in small
+//! parts, with pauses that keep the disk free most of the time.
 
 use super::{DiskError, DiskFile};
 use std::ops::Range;
@@ -9,15 +9,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// Read or written at once while others sync; a multiple of what a block may have. A disk takes 0.1 to
-/// 0.3 ms for it.
+/// The size of one throttled read or write, a multiple of the block size. A disk takes 0.1 to 0.3 ms for it.
 const PART_BYTES: usize = 64 * 1024;
-/// The disk is left alone for so long after each.
+/// The pause after each part.
 const REST: Duration = Duration::from_micros(600);
-/// Who has synced will again: so many parts go like this after the last sync.
+/// This many parts stay throttled after the last sync, because another sync is likely.
 const PARTS_AFTER_SYNC: u32 = 20;
 
-/// Who syncs files of a disk.
+/// Tracks the syncs on a disk.
 #[derive(Debug, Default)]
 pub(super) struct Syncs {
     under_way: AtomicU32,
@@ -25,7 +24,7 @@ pub(super) struct Syncs {
 }
 
 impl Syncs {
-    /// Has `sync` sync something.
+    /// Runs `sync` and counts it.
     pub fn note<T>(&self, sync: impl FnOnce() -> T) -> T {
         self.under_way.fetch_add(1, Ordering::Relaxed);
         let result = sync();
@@ -34,35 +33,34 @@ impl Syncs {
         result
     }
 
-    /// A number that is another one after each sync, and each time while one is under way.
+    /// A counter that changes after each sync, and on every call while a sync is in flight.
     pub fn count(&self) -> u64 {
         let change = u64::from(self.under_way.load(Ordering::Relaxed) > 0);
         self.count.fetch_add(change, Ordering::Relaxed).wrapping_add(change)
     }
 }
 
-/// How whoever reads and writes large files goes about it. Its own syncs count, too: it is slow for a
-/// moment after them.
+/// The throttle of one bulk I/O job. The job's own syncs count too, so it slows down briefly after them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Pace(Arc<State>);
 
 #[derive(Debug, Default)]
 struct State {
     hurries: AtomicBool,
-    /// [`DiskFile::syncs_count`] as it was when it was looked at last.
+    /// The last observed value of [`DiskFile::syncs_count`].
     seen: AtomicU64,
-    /// Parts after which the last sync is forgotten.
+    /// The number of parts until throttling ends.
     parts_left: AtomicU32,
 }
 
 impl Pace {
-    /// From now on nobody is waited for.
+    /// Disables throttling from now on.
     pub fn hurry(&self) {
         self.0.hurries.store(true, Ordering::Relaxed);
     }
 
-    /// Has `run` read or write so many bytes of a file, which returns how many it has. Ends early where
-    /// that is less than it was asked for, and gives their sum.
+    /// Calls `run` to read or write `bytes` bytes, in parts if throttled. `run` returns the number of bytes
+    /// transferred, and a short transfer ends the loop. Returns the total.
     pub fn run(
         &self,
         file: &dyn DiskFile,
@@ -85,7 +83,7 @@ impl Pace {
         Ok(done)
     }
 
-    /// Whether the next part is to be a small one.
+    /// Whether to throttle the next part.
     fn yields(&self, syncs_count: u64) -> bool {
         let State { hurries, seen, parts_left } = &*self.0;
         let left = match seen.swap(syncs_count, Ordering::Relaxed) == syncs_count {

@@ -35,47 +35,47 @@ use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Where files live.
+/// A file system.
 pub trait Disk: Send + Sync + fmt::Debug {
     /// Opens a file.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// The file system call failed.
     fn open(&self, path: &Path, mode: OpenMode) -> Result<Arc<dyn DiskFile>, DiskError>;
 
-    /// Opens a file for reading through a bounded cache of handles, shared by all who read it.
+    /// Opens a file for reading through a bounded cache of handles, which all readers share.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// The file system call failed.
     fn open_shared(&self, path: &Path) -> Result<Arc<dyn DiskFile>, DiskError>;
 
-    /// Drops a handle that [`Disk::open_shared`] may have kept: before its file is removed. Renaming
-    /// a file or folder does so by itself.
+    /// Drops the handle that [`Disk::open_shared`] may have cached. Call it before removing the file. A rename of a
+    /// file or directory does this automatically.
     fn forget_shared(&self, path: &Path);
 
-    /// What a folder holds, in the order of names.
+    /// Lists a directory, sorted by name.
     ///
     /// # Errors
-    /// When the folder cannot be read, also when there is none.
+    /// The directory cannot be read or does not exist.
     fn list(&self, folder: &Path) -> Result<Vec<FolderEntry>, DiskError>;
 
-    /// Creates a folder and what is missing above it; no error when it is there.
+    /// Creates a directory and its missing parents. Succeeds if it already exists.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// The file system call failed.
     fn create_folder(&self, folder: &Path) -> Result<(), DiskError>;
 
-    /// Renames a file or folder at once, replacing a file that is there. It is durable only after
-    /// the folder was synced.
+    /// Renames a file or directory immediately, replacing an existing file. The rename is durable only after the parent
+    /// directory is synced.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// The file system call failed.
     fn rename(&self, from: &Path, to: &Path) -> Result<(), DiskError>;
 
     /// Runs a task on the calling thread.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// The file system call failed.
     fn run(&self, task: &DiskTask) -> Result<(), DiskError>;
 
     /// Queues a task for the I/O threads; its [`Completion`] carries the token.
@@ -84,13 +84,12 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// When the queue is full: run the task at once, or keep it for later.
     fn submit(&self, token: u64, task: DiskTask) -> Result<(), QueueFull>;
 
-    /// Whether so many files are open that whoever can do without one should close it.
+    /// Whether so many files are open that callers should close those they can do without.
     fn handles_are_scarce(&self) -> bool {
         false
     }
 
-    /// The oldest sync of a file that has not ended: a number that no other sync has, and the file. This never
-    /// waits for the device.
+    /// The oldest file sync in flight: its unique number and the file's path. This never waits for the device.
     fn oldest_sync(&self) -> Option<(u64, PathBuf)> {
         None
     }
@@ -105,7 +104,7 @@ pub trait Disk: Send + Sync + fmt::Debug {
     /// returned guard is dropped.
     ///
     /// # Errors
-    /// [`LockError::Held`] when another process (or another folder object of this one) has it.
+    /// [`LockError::Held`] if another process, or another `LogFolder` in this process, holds the lock.
     fn lock(&self, path: &Path) -> Result<Box<dyn LockGuard>, LockError>;
 }
 
@@ -114,36 +113,35 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// Reads into `into` at a position; less than asked means that the file ends there.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// The file system call failed.
     fn read_at(&self, into: &mut [u8], position: u64) -> Result<usize, DiskError>;
 
     /// Writes all pieces one after the other at a position.
     ///
     /// # Errors
-    /// When the file system refuses; some of the bytes may have been written.
+    /// The write failed. Some of the bytes may have been written.
     fn write_at(&self, pieces: &[&[u8]], position: u64) -> Result<(), DiskError>;
 
-    /// Reads like [`DiskFile::read_at`], but what nobody is about to read again: where the system can, it
-    /// does not stay in memory. For that, length, position and the place in memory have to be multiples
-    /// of 4096, and nobody else may use this handle meanwhile.
+    /// Like [`DiskFile::read_at`], but bypasses the page cache if possible, for data that will not be read again soon.
+    /// For that, the length, position and buffer address must be multiples of 4096, and the caller must have exclusive
+    /// use of this handle.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// The file system call failed.
     fn read_blocks(&self, into: &mut [u8], position: u64) -> Result<usize, DiskError> {
         self.read_at(into, position)
     }
 
-    /// Writes like [`DiskFile::write_at`], but what nobody is about to read: where the system can, it
-    /// does not stay in memory. The same has to hold as for [`DiskFile::read_blocks`].
+    /// Like [`DiskFile::write_at`], but bypasses the page cache if possible, for data that will not be read soon. It
+    /// has the same requirements as [`DiskFile::read_blocks`].
     ///
     /// # Errors
-    /// When the file system refuses; some of the bytes may have been written.
+    /// The write failed. Some of the bytes may have been written.
     fn write_blocks(&self, blocks: &[u8], position: u64) -> Result<(), DiskError> {
         self.write_at(&[blocks], position)
     }
 
-    /// A number that is another one after each sync of a file on the same disk, and each time while one is
-    /// under way.
+    /// A counter that changes after each file sync on the same disk, and on every call while a sync is in flight.
     fn syncs_count(&self) -> u64 {
         0
     }
@@ -151,25 +149,25 @@ pub trait DiskFile: Send + Sync + fmt::Debug {
     /// Length in bytes.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// The file system call failed.
     fn length(&self) -> Result<u64, DiskError>;
 
     /// Makes what was written so far durable (the data and what is needed to find it).
     ///
     /// # Errors
-    /// When the file system refuses: the file must not be trusted any more.
+    /// The sync failed, and the file must no longer be trusted.
     fn sync(&self) -> Result<(), DiskError>;
 
-    /// Cuts the file, or extends it with zeros.
+    /// Truncates the file, or extends it with zeros.
     ///
     /// # Errors
-    /// When the file system refuses.
+    /// The file system call failed.
     fn set_length(&self, length: u64) -> Result<(), DiskError>;
 
     /// Reserves space up to a length without changing the file's length.
     ///
     /// # Errors
-    /// When the file system refuses; where it knows no such thing this is no error.
+    /// The file system call failed. A lack of support for reservations is not an error.
     fn reserve(&self, length: u64) -> Result<(), DiskError>;
 
     /// Extends the file with written zeros, from `from` or its end, whichever is later, up to `length`. A sync of bytes
@@ -199,12 +197,12 @@ pub enum OpenMode {
     Truncate,
 }
 
-/// What is in a folder.
+/// An entry of a directory listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FolderEntry {
-    /// Its name within the folder.
+    /// Its name within the directory.
     pub name: String,
-    /// Whether it is a folder itself.
+    /// Whether it is a directory.
     pub is_folder: bool,
     /// Length in bytes, of a file.
     pub length: u64,
@@ -215,76 +213,76 @@ pub struct FolderEntry {
 /// Work that may take long.
 #[derive(Clone, Debug)]
 pub enum DiskTask {
-    /// Syncs files, then the folders whose entries changed.
+    /// Syncs files, then the directories whose entries changed.
     Sync {
         /// Files whose data must be durable.
         files: Vec<Arc<dyn DiskFile>>,
-        /// Folders whose entries must be durable, synced after the files.
+        /// Directories whose entries must be durable, synced after the files.
         folders: Vec<PathBuf>,
     },
-    /// Syncs one folder's entries.
+    /// Syncs one directory's entries.
     SyncFolder(PathBuf),
-    /// Syncs all that is on the file system of a folder: better than very many single syncs.
-    /// "Unsupported" where the system has no such call, or does not tell when it fails.
+    /// Syncs the whole file system that holds a directory, which beats very many single syncs. Fails as "unsupported"
+    /// if the system has no such call, or the call does not report errors.
     SyncFileSystem(PathBuf),
-    /// Renames a file or folder.
+    /// Renames a file or directory.
     Rename {
-        /// Name before.
+        /// The old path.
         from: PathBuf,
-        /// Name afterwards.
+        /// The new path.
         to: PathBuf,
     },
     /// Removes a file; no error when it is gone already.
     Unlink(PathBuf),
-    /// Removes a folder with all that is in it; no error when it is gone already.
+    /// Removes a directory tree. Succeeds if it is already gone.
     RemoveFolder(PathBuf),
     /// Reserves space.
     Reserve {
-        /// Of this file.
+        /// The file.
         file: Arc<dyn DiskFile>,
         /// Up to this length.
         length: u64,
     },
-    /// Cuts a file.
+    /// Truncates a file.
     SetLength {
-        /// This file.
+        /// The file.
         file: Arc<dyn DiskFile>,
-        /// To this length.
+        /// The new length.
         length: u64,
     },
-    /// Makes durable what several logs of a folder appended: see
+    /// Makes the appends of several logs in a log directory durable, see
     /// [`LogFolder::commit_task`](crate::LogFolder::commit_task).
     Commit(Commit),
-    /// Syncs what one of the folder's journal files vouches for, before its next use.
+    /// Syncs the files that a journal file covers, so that the journal file can be reused.
     Reclaim(Reclaim),
 }
 
-/// The token of tasks whose end nobody waits for.
+/// The token for tasks whose completion is not awaited.
 pub const NO_TOKEN: u64 = u64::MAX;
 
-/// The end of a submitted task.
+/// The completion of a submitted task.
 #[derive(Debug)]
 pub struct Completion {
     /// The token it was submitted with.
     pub token: u64,
-    /// What came of it.
+    /// The task's result.
     pub result: Result<(), DiskError>,
 }
 
 /// Takes completions; called on an I/O thread.
 pub type CompletionSink = Arc<dyn Fn(Completion) + Send + Sync>;
 
-/// A task was not taken because too many are waiting. It is given back.
+/// The queue is full. The rejected task is returned.
 #[derive(Debug, thiserror::Error)]
 #[error("the disk's queue is full")]
 pub struct QueueFull(pub DiskTask);
 
-/// Bytes of a file system.
+/// The size and free space of a file system.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Space {
-    /// All of it.
+    /// The total size.
     pub total_bytes: u64,
-    /// What an ordinary process may still use.
+    /// The space available to an unprivileged process.
     pub usable_bytes: u64,
 }
 
@@ -294,7 +292,7 @@ pub trait LockGuard: Send + Sync + fmt::Debug {}
 /// A lock was not taken.
 #[derive(Debug, thiserror::Error)]
 pub enum LockError {
-    /// Someone else has it.
+    /// The lock is already held.
     #[error("{path} is locked by another process")]
     Held {
         /// The lock file.
@@ -316,7 +314,7 @@ pub struct DiskError {
 }
 
 impl DiskError {
-    /// Wraps what the system said.
+    /// Wraps an I/O error with its operation and path.
     pub fn new(operation: &'static str, path: &Path, cause: impl Into<io::Error>) -> Self {
         let cause = cause.into();
         Self { operation, path: path.to_owned(), kind: cause.kind(), cause: Arc::new(cause) }
@@ -327,12 +325,12 @@ impl DiskError {
         self.kind
     }
 
-    /// Whether there is no such file or folder.
+    /// Whether the file or directory does not exist.
     pub fn is_not_found(&self) -> bool {
         self.kind == io::ErrorKind::NotFound
     }
 
-    /// Whether something ran out that may be there again later: space, a quota, open files.
+    /// Whether a resource ran out that may become available again: space, quota or file handles.
     pub fn is_full(&self) -> bool {
         self.lacks_handles()
             || matches!(
@@ -348,8 +346,7 @@ impl DiskError {
         self.is_full() && !self.is_of_sync()
     }
 
-    /// Whether a sync failed: then what was written is not known to be there, and a second sync
-    /// would say that it is.
+    /// Whether a sync failed. The written data may then be lost, even if a second sync reports success.
     pub fn is_of_sync(&self) -> bool {
         self.operation == "sync" && !self.is_not_found() && !self.lacks_handles()
     }
@@ -365,7 +362,7 @@ impl DiskError {
         no_handle.contains(&self.cause.raw_os_error())
     }
 
-    /// The file or folder it is about.
+    /// The affected file or directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -396,13 +393,13 @@ pub fn read_whole(
     Ok(Some(Bytes::from(bytes)))
 }
 
-/// Creates a folder and the missing folders above it. Syncs their names, and the names in the folder.
+/// Creates a directory and its missing parents. Syncs their directory entries, and the entries in the directory.
 ///
-/// It also tries to sync all folders further up, because a killed process or an operator may just have created one. Only a failing
-/// device is an error there, because those folders may belong to other users and other file systems.
+/// It also tries to sync all higher ancestors, because a killed process or an operator may just have created one. Only
+/// a device failure is an error there, because those directories may belong to other users and other file systems.
 ///
 /// # Errors
-/// When a folder cannot be created or synced.
+/// A directory cannot be created or synced.
 pub fn create_folder_durably(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
     let folders =
         path.ancestors().map(|one| if one == Path::new("") { Path::new(".") } else { one });
@@ -418,8 +415,8 @@ pub fn create_folder_durably(disk: &dyn Disk, path: &Path) -> Result<(), DiskErr
     Ok(())
 }
 
-/// Writes a file so that after a crash it holds either its old content or the new one: a temporary
-/// file beside it, synced, renamed over it, the folder synced.
+/// Replaces a file atomically, so that a crash leaves either the old or the new content. Writes and syncs a temporary
+/// file, renames it, and syncs the directory.
 ///
 /// # Errors
 /// When any step fails; the old content is then still there, unless only the last sync failed.
@@ -435,9 +432,8 @@ pub fn write_whole_durably(disk: &dyn Disk, path: &Path, content: &[u8]) -> Resu
     }
 }
 
-/// Writes a file through a temporary one without syncing anything; the caller syncs the returned
-/// file and the folder later. After a crash before that the file may hold anything, so its reader
-/// must be able to do without it.
+/// Writes a file through a temporary one without syncing. The caller syncs the returned file and the directory later.
+/// After a crash before that, the file may hold anything, so its reader must be able to do without it.
 ///
 /// # Errors
 /// When any step fails.
@@ -453,7 +449,7 @@ pub(crate) fn write_whole_unsynced(
     Ok(file)
 }
 
-/// Kafka's name for a file that is being written anew.
+/// Kafka's name for the temporary copy of a file that is being rewritten.
 fn temporary_name(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(".tmp");

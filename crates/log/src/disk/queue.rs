@@ -18,7 +18,7 @@ struct State {
     tasks: VecDeque<(u64, DiskTask)>,
     /// Threads that wait for a task.
     idle: usize,
-    /// Those of them that nobody has woken yet, the latest last.
+    /// The idle threads that have not been woken yet, the most recent last.
     sleeping: Vec<Arc<Condvar>>,
     is_closed: bool,
 }

@@ -1,4 +1,4 @@
-//! The file system of the machine, with a few threads for what may take long.
+//! The real file system, with a few I/O threads for slow tasks.
 
 use super::courtesy::Syncs;
 use super::queue::TaskQueue;
@@ -22,14 +22,14 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::UNIX_EPOCH;
 
-/// Pieces that the system takes in one call (`IOV_MAX` is 1024 on Linux).
+/// The most buffers in one vectored write (`IOV_MAX` is 1024 on Linux).
 const WRITE_PIECES_MAX: usize = 512;
 
 /// Zeros that are written with one call. The system caches them in pieces of this size, and a small write into a large
 /// piece is slow.
 const ZEROS_BYTES: usize = 64 * 1024;
 
-/// Open files that are enough for any broker.
+/// A limit on open files that is high enough for any broker.
 const HANDLES_MAX: usize = 32 * 1024;
 
 /// The other half is for connections.
@@ -47,9 +47,9 @@ pub struct DiskOptions {
     pub queued_max: usize,
     /// Handles kept open for reading cold files.
     pub shared_handles_max: usize,
-    /// Open files from which on those are closed that can be opened again.
+    /// Above this number of open files, those that can be reopened are closed.
     pub handles_max: usize,
-    /// Takes the ends of submitted tasks.
+    /// Receives the completions of submitted tasks.
     pub sink: CompletionSink,
 }
 
@@ -80,16 +80,16 @@ pub struct RealDisk {
     common: Arc<Common>,
 }
 
-/// What a disk's files share.
+/// The state that a disk's files share.
 #[derive(Debug, Default)]
 struct Common {
     /// Open files.
     handles: AtomicUsize,
-    /// By device.
+    /// The sync counters, by device.
     syncs: Mutex<BTreeMap<u64, Arc<Syncs>>>,
     /// Counts the syncs of files.
     syncs_begun: AtomicU64,
-    /// The files that are being synced, by that count.
+    /// The files being synced, keyed by their number from `syncs_begun`.
     syncing: Mutex<BTreeMap<u64, PathBuf>>,
 }
 
@@ -110,7 +110,7 @@ impl RealDisk {
     /// Starts the I/O threads.
     ///
     /// # Errors
-    /// When the system gives no thread.
+    /// A thread cannot be spawned.
     pub fn start(options: DiskOptions) -> io::Result<Self> {
         let shared = SharedHandles::new(options.shared_handles_max.max(1));
         let mut disk = Self {
@@ -151,8 +151,8 @@ fn serve(queue: &TaskQueue, shared: &Mutex<SharedHandles>, sink: &CompletionSink
     }
 }
 
-/// A folder is opened to be synced. Where that takes one file too many nothing was synced, so that
-/// it may be tried again, without the handles that are kept for later.
+/// Runs a task. A directory sync must open the directory. If that fails for lack of file handles, the sync has not
+/// started, so it is safe to drop the cached handles and retry.
 fn run_making_room(task: &DiskTask, shared: &Mutex<SharedHandles>) -> Result<(), DiskError> {
     let of_sync = matches!(task, DiskTask::Sync { .. } | DiskTask::SyncFolder(_));
     match run_task(task, shared) {
@@ -164,7 +164,7 @@ fn run_making_room(task: &DiskTask, shared: &Mutex<SharedHandles>) -> Result<(),
     }
 }
 
-/// Who opens a file by its old or its new path from now on gets the one that has it.
+/// Renames, and drops the cached handles under both paths, so that later opens get the right file.
 fn rename(from: &Path, to: &Path, shared: &Mutex<SharedHandles>) -> Result<(), DiskError> {
     fs::rename(from, to).map_err(|error| DiskError::new("rename", from, error))?;
     let mut shared = shared.lock();
@@ -203,8 +203,7 @@ fn run_task(task: &DiskTask, shared: &Mutex<SharedHandles>) -> Result<(), DiskEr
     }
 }
 
-/// Files from which on they are synced by several threads: the file system commits what waits
-/// together.
+/// From this many files on, several threads sync them, because the file system commits concurrent syncs together.
 const SYNC_FILES_SPREAD: usize = 32;
 const SYNC_THREADS: usize = 4;
 
@@ -258,14 +257,14 @@ impl Disk for RealDisk {
         let mut entries = Vec::new();
         for entry in fs::read_dir(folder).map_err(wrap)? {
             let entry = entry.map_err(wrap)?;
-            // A file may go away between the listing and the look at it.
+            // A file may be removed between the listing and this call.
             let metadata = match entry.metadata() {
                 Err(error) if error.kind() == std::io::ErrorKind::NotFound => continue,
                 metadata => {
                     metadata.map_err(|error| DiskError::new("list", &entry.path(), error))?
                 }
             };
-            // A name that is no text cannot be one of ours.
+            // A name that is not UTF-8 cannot be one of ours.
             let Ok(name) = entry.file_name().into_string() else { continue };
             let modified = metadata.modified().ok();
             let since = modified.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
@@ -372,7 +371,7 @@ impl SharedHandles {
         Some(Arc::clone(file))
     }
 
-    /// Removes a file, or all that are in a folder.
+    /// Drops the handle of a file, or the handles of all files in a directory.
     fn remove_within(&mut self, path: &Path) {
         let from = (Bound::Included(path), Bound::Unbounded);
         let names = self.by_path.range::<Path, _>(from).map(|(name, _)| name);
@@ -387,7 +386,7 @@ impl SharedHandles {
         self.clock += 1;
         self.by_path.insert(path.to_owned(), (self.clock, file));
         if self.by_path.len() > self.max {
-            // A tenth at once, so that finding the oldest does not cost on every open.
+            // Evict a tenth at once, so that not every open has to search for the oldest.
             let mut uses: Vec<u64> = self.by_path.values().map(|(used, _)| *used).collect();
             uses.sort_unstable();
             let keep_after = uses.get(self.max / 10).copied().unwrap_or(0);
@@ -496,8 +495,8 @@ impl DiskFile for RealFile {
         Ok(())
     }
 
-    // Not every file system can do without its memory, and the end of a file is no block. Where
-    // something else is wrong, the ordinary way says what.
+    // Fall back to a buffered read, because not every file system supports direct I/O and a file may end in a partial
+    // block. The buffered read also reports any other error.
 
     fn read_blocks(&self, into: &mut [u8], position: u64) -> Result<usize, DiskError> {
         let read =
@@ -561,7 +560,7 @@ impl DiskFile for RealFile {
     }
 }
 
-/// What Linux has and other systems do differently.
+/// Linux system calls, and their fallbacks on other systems.
 mod platform {
     use std::fs::File;
     use std::io;
@@ -581,7 +580,7 @@ mod platform {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Reads or writes past the system's memory. Returns how many bytes, 0 where it cannot.
+    /// Runs a read or write with `O_DIRECT`. Returns the bytes transferred, or 0 if that fails.
     #[cfg(target_os = "linux")]
     pub fn directly(file: &File, run: impl FnOnce(&File) -> rustix::io::Result<usize>) -> usize {
         use rustix::fs::{OFlags, fcntl_getfl, fcntl_setfl};
@@ -590,7 +589,7 @@ mod platform {
             return 0;
         }
         let bytes = run(file).unwrap_or(0);
-        // Everything else that is done to the file is not in blocks.
+        // Restore the flags, because other I/O on this file is not block-aligned.
         let _ = fcntl_setfl(file, flags);
         bytes
     }

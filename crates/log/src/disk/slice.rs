@@ -1,4 +1,4 @@
-//! A range of a file that is to be sent to somebody.
+//! A range of a file to send over the network.
 
 use super::{DiskError, DiskFile};
 use bytes::Bytes;

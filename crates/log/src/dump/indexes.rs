@@ -1,4 +1,4 @@
-//! Index files, snapshots and epochs, and whether indexes fit their log.
+//! Reads index files, snapshots and leader epoch checkpoints, and checks indexes against their log.
 
 use super::log::LogDump;
 use super::rows::{
@@ -14,14 +14,14 @@ use bytes::Bytes;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-/// Where an index does not fit its log.
+/// An index entry that does not match its log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct IndexProblem {
     /// The index file.
     pub file: PathBuf,
     /// The offset in the entry.
     pub offset: i64,
-    /// What is wrong.
+    /// A description of the problem.
     pub problem: String,
 }
 
@@ -39,7 +39,7 @@ fn damaged(path: &Path, problem: impl Into<String>) -> DumpError {
     DumpError::Damaged { file: path.to_owned(), problem: problem.into() }
 }
 
-/// The entries of an `.index` file. Space that was set aside (zeros at the end) is left out.
+/// The entries of an `.index` file, without the preallocated zeros at the end.
 ///
 /// # Errors
 /// When the file cannot be read, or its length is wrong.
@@ -60,7 +60,7 @@ pub fn offset_index(disk: &dyn Disk, path: &Path) -> Result<Vec<OffsetIndexRow>,
         .collect())
 }
 
-/// The entries of a `.timeindex` file. Space that was set aside (zeros at the end) is left out.
+/// The entries of a `.timeindex` file, without the preallocated zeros at the end.
 ///
 /// # Errors
 /// When the file cannot be read, or its length is wrong.
@@ -84,7 +84,7 @@ pub fn time_index(disk: &dyn Disk, path: &Path) -> Result<Vec<TimeIndexRow>, Dum
 /// The entries of a `.txnindex` file.
 ///
 /// # Errors
-/// When the file cannot be read, or is no such file.
+/// The file cannot be read, or is not a transaction index.
 pub fn txn_index(disk: &dyn Disk, path: &Path) -> Result<Vec<TxnIndexRow>, DumpError> {
     let bytes = read(disk, path)?;
     let entries = parse_aborted(&bytes)
@@ -122,7 +122,7 @@ pub fn snapshot(disk: &dyn Disk, path: &Path) -> Result<Vec<ProducerRow>, DumpEr
 /// The lines of `leader-epoch-checkpoint`.
 ///
 /// # Errors
-/// When the file cannot be read, or makes no sense.
+/// The file cannot be read or parsed.
 pub fn epochs(disk: &dyn Disk, path: &Path) -> Result<Vec<EpochRow>, DumpError> {
     let bytes = read(disk, path)?;
     let entries =

@@ -1,4 +1,4 @@
-//! Looks into the files of a log, for people: what `kafka-dump-log` tells, as rows.
+//! Reads a log's files as rows, with the same information as `kafka-dump-log`.
 //!
 //! Nothing here needs a log to be open, and nothing is changed. Each row's `Display` is the line
 //! that Apache Kafka's tool prints.
@@ -37,7 +37,7 @@ use crate::log::FileKind as SegmentFile;
 use crate::log::FileName;
 use std::path::{Path, PathBuf};
 
-/// Which kind of file a name stands for.
+/// The kind of a file, according to its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileKind {
     /// `.log`.
@@ -54,23 +54,23 @@ pub enum FileKind {
     Epochs,
 }
 
-/// A file cannot be looked into.
+/// Why a file cannot be dumped.
 #[derive(Debug, thiserror::Error)]
 pub enum DumpError {
     /// It cannot be read.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Its name or content is not that of such a file.
+    /// Its name or content is invalid for this kind of file.
     #[error("{}: {problem}", file.display())]
     Damaged {
         /// The file.
         file: PathBuf,
-        /// What is wrong.
+        /// A description of the problem.
         problem: String,
     },
 }
 
-/// What a file's name says about it, with the offset in it; `None` for other files.
+/// The kind and the offset in a file's name; `None` for other files.
 pub fn file_kind(path: &Path) -> Option<(FileKind, i64)> {
     let name = path.file_name()?.to_str()?;
     if name == "leader-epoch-checkpoint" {

@@ -8,7 +8,7 @@ use std::fmt;
 pub enum LogRow {
     /// A batch.
     Batch(BatchRow),
-    /// Bytes that are none; the last row.
+    /// Bytes that are not a batch. This is always the last row.
     Broken(BrokenRow),
 }
 
@@ -17,7 +17,7 @@ pub enum LogRow {
 pub struct BatchRow {
     /// Where it starts in the file, in bytes.
     pub position: u64,
-    /// Bytes in all.
+    /// The total size in bytes.
     pub size: usize,
     /// Offset of the first record.
     pub base_offset: i64,
@@ -57,25 +57,25 @@ pub struct BatchRow {
     pub bytes: Bytes,
 }
 
-/// What stands where a batch should.
+/// Invalid bytes where a batch was expected.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BrokenRow {
-    /// Where, in bytes.
+    /// The byte position in the file.
     pub position: u64,
     /// Bytes from there to the file's end.
     pub bytes_left: u64,
-    /// What is wrong.
+    /// A description of the problem.
     pub problem: String,
 }
 
 /// A record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordRow {
-    /// Where it stands.
+    /// Its offset.
     pub offset: i64,
     /// Its timestamp in ms.
     pub timestamp: i64,
-    /// Whether that is the broker's.
+    /// Whether the timestamp is the broker's log-append time.
     pub is_log_append_time: bool,
     /// Its sequence, or -1.
     pub sequence: i32,
@@ -85,7 +85,7 @@ pub struct RecordRow {
     pub value: Option<Bytes>,
     /// Headers.
     pub headers: Vec<HeaderRow>,
-    /// What it says, when it is a control record.
+    /// Its content, if it is a control record.
     pub control: Option<ControlRow>,
 }
 
@@ -98,7 +98,7 @@ pub struct HeaderRow {
     pub value: Option<Bytes>,
 }
 
-/// What a control record says.
+/// The content of a control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ControlRow {
     /// The end of a transaction.
@@ -115,7 +115,7 @@ pub enum ControlRow {
 /// An entry of an `.index` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OffsetIndexRow {
-    /// Last offset of what starts there.
+    /// The last offset of the append that starts at `position`.
     pub offset: i64,
     /// Position in the log file.
     pub position: u32,
@@ -133,20 +133,20 @@ pub struct TimeIndexRow {
 /// An entry of a `.txnindex` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TxnIndexRow {
-    /// Whose transaction was aborted.
+    /// The producer of the aborted transaction.
     pub producer_id: i64,
-    /// Its first record.
+    /// The offset of the transaction's first record.
     pub first_offset: i64,
-    /// Its marker.
+    /// The offset of its abort marker.
     pub last_offset: i64,
-    /// The last stable offset then.
+    /// The last stable offset at the time of the abort.
     pub last_stable_offset: i64,
 }
 
 /// An entry of a `.snapshot` file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProducerRow {
-    /// Who.
+    /// The producer id.
     pub producer_id: i64,
     /// Its latest epoch.
     pub producer_epoch: i16,

@@ -1,5 +1,5 @@
-//! Folders of partitions that are to go, or are in the way of others: they get another name, durably,
-//! under which nobody takes them for a replica.
+//! Moves partition directories aside when they are deleted or block another topic's partition. They are durably
+//! renamed, so that they are never mistaken for replicas.
 
 use super::names::{
     FolderName, cut_at_ms, damaged_name, deleted_name, parse_damaged_name, stray_name,
@@ -18,15 +18,15 @@ const STRAY_ID_STEP: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
 const CUT_KEPT_MS: i64 = 7 * 24 * 60 * 60 * 1000;
 
 impl LogFolder {
-    /// A partition's topic was deleted: [`delete_log`](Self::delete_log) follows. Does not touch the
+    /// Records that a partition's topic was deleted, ahead of [`delete_log`](Self::delete_log). Does not touch the
     /// disk.
     pub fn will_delete(&self, topic: TopicId, partition: PartitionIndex) {
         self.doomed.lock().insert((topic, partition));
     }
 
-    /// Durably renames a partition's folder to `topic-partition.unique-delete`; it is removed by
-    /// [`remove_deleted`](Self::remove_deleted). No error when it has no folder, or when the folder
-    /// of that name belongs to another topic. `unique` is 128 random bits.
+    /// Durably renames a partition directory to `topic-partition.unique-delete`, for
+    /// [`remove_deleted`](Self::remove_deleted) to remove. Succeeds if the directory is missing or belongs to another
+    /// topic. `unique` is 128 random bits.
     ///
     /// # Errors
     /// When it cannot be renamed.
@@ -34,7 +34,7 @@ impl LogFolder {
         self.give_up_as(identity, &deleted_name(&identity.topic, identity.partition, unique))
     }
 
-    /// Like [`delete_log`](Self::delete_log), but the folder is kept as a stray. Do not call
+    /// Like [`delete_log`](Self::delete_log), but keeps the directory as a stray. Do not call
     /// [`will_delete`](Self::will_delete) before it.
     ///
     /// # Errors
@@ -42,9 +42,9 @@ impl LogFolder {
     #[doc(hidden)]
     pub fn keep_as_stray(&self, identity: &LogIdentity) -> Result<(), FolderError> {
         let name = identity.folder_name();
-        // A new topic that needs the name moves the folder aside itself.
+        // Lock the name, because a new topic that needs it would move the directory aside itself.
         let held = self.names.hold(&name);
-        // The journal does not know the new name.
+        // Sync the log's own files first, because the journal does not know the new name.
         self.journal.settle(&self.path.join(&name))?;
         drop(held);
         self.give_up_as(identity, &self.free_stray_name(identity, identity.topic_id)?)
@@ -54,18 +54,18 @@ impl LogFolder {
     /// empty. This works on a full disk.
     ///
     /// # Errors
-    /// When the folder cannot be renamed. The log is whole then.
+    /// The directory cannot be renamed. The log is then intact.
     pub fn discard_log(&self, identity: &LogIdentity) -> Result<(), FolderError> {
         let name = deleted_name(&identity.topic, identity.partition, identity.topic_id);
         self.discard_as(identity, &name)
     }
 
-    /// The same for a damaged replica. Its files stay in `topic-partition.id-damaged` until
-    /// [`remove_damaged`](Self::remove_damaged), because the other replicas may turn out to be damaged too. If
-    /// there is such a folder already, that older one stays.
+    /// Like `discard_log`, for a damaged replica. Its files stay in `topic-partition.id-damaged` until
+    /// [`remove_damaged`](Self::remove_damaged), because the other replicas may turn out to be damaged too. If that
+    /// directory already exists, the older copy is kept.
     ///
     /// # Errors
-    /// The same.
+    /// As for `discard_log`.
     pub fn discard_damaged_log(&self, identity: &LogIdentity) -> Result<(), FolderError> {
         let name = damaged_name(&identity.topic, identity.partition, identity.topic_id);
         match self.has_folder(&name)? {
@@ -113,14 +113,15 @@ impl LogFolder {
     }
 
     fn discard_as(&self, identity: &LogIdentity, name: &str) -> Result<(), FolderError> {
-        // The journal forgets the log before the rename, and a crash may come in between.
+        // Sync the log's own files first, because the journal forgets the log before the rename, and a crash may come
+        // in between.
         self.journal.settle(&self.path.join(identity.folder_name()))?;
         self.give_up_as(identity, name)
     }
 
     fn give_up_as(&self, identity: &LogIdentity, new_name: &str) -> Result<(), FolderError> {
         let name = identity.folder_name();
-        // Nobody who needs another name waits for the syncs below.
+        // Lock only this name, so that the syncs below do not block other partitions.
         let _held = self.names.hold(&name);
         self.doomed.lock().remove(&(identity.topic_id, identity.partition));
         if self.state.lock().belongs_to_other(identity) {
@@ -140,21 +141,21 @@ impl LogFolder {
         Ok(())
     }
 
-    /// Gives a partition up that lies in another log folder by now, as
-    /// [`delete_log`](Self::delete_log) does.
+    /// Deletes a partition that has moved to another log directory, as [`delete_log`](Self::delete_log) does.
     ///
     /// # Errors
-    /// Where it is still there ([`has_log`](Self::has_log)) it is what it was: nothing of it stands in
-    /// the journal alone, which may have forgotten it.
+    /// If the log still exists after an error ([`has_log`](Self::has_log)), it is intact. None of its data exists only
+    /// in the journal, which may have forgotten it.
     pub fn hand_over(&self, identity: &LogIdentity, unique: Uuid) -> Result<(), FolderError> {
         self.journal.settle(&self.path.join(identity.folder_name()))?;
-        // After a crash the new name does not say which topic was given up, so no checkpoint may promise its
-        // records any more.
+        // Reset the recovery point first. The new name has no topic id, so after a crash the checkpointed records would
+        // appear lost.
         self.promise_nothing_of(identity)?;
         self.delete_log(identity, unique)
     }
 
-    /// Gives a partition's folder another name, durably, after the journal has forgotten it. The caller holds its name.
+    /// Makes the journal forget a partition, and then durably renames its directory. The caller holds the lock on the
+    /// name.
     fn take_away(&self, identity: &LogIdentity, to: &str) -> Result<(), DiskError> {
         // A discarded log of the same partition may still have that name.
         if FolderName::parse(to) == FolderName::Deleted
@@ -167,7 +168,7 @@ impl LogFolder {
             self.disk.rename(&self.path.join(identity.folder_name()), &self.path.join(to));
         if let Err(error) = renamed {
             if !error.is_not_found() {
-                // It goes on, and its commits with it.
+                // The log stays in use, so the journal must accept its commits again.
                 self.journal.remember(identity);
             }
             return Err(error);
@@ -176,7 +177,7 @@ impl LogFolder {
         synced.inspect_err(|error| self.journal.fail(error))
     }
 
-    /// Removes the folders of deleted partitions, also those left by an earlier run. May take long.
+    /// Removes the directories of deleted partitions, including those left by an earlier run. May be slow.
     ///
     /// # Errors
     /// When one cannot be removed; the others are removed all the same.
@@ -188,8 +189,8 @@ impl LogFolder {
         Ok(outcome?)
     }
 
-    /// Removes the folders of deleted partitions that a call at least `delay_ms` ago has seen
-    /// already, and expired copies of cut records. Gives what could not be removed. May take long.
+    /// Removes the directories of deleted partitions that a call first saw at least `delay_ms` ago, and expired copies
+    /// of truncated records. Returns the errors of failed removals. May be slow.
     pub fn remove_deleted_after(&self, now_ms: i64, delay_ms: i64) -> Vec<FolderError> {
         let deleted = match self.deleted(now_ms.saturating_sub(CUT_KEPT_MS)) {
             Ok(deleted) => deleted,
@@ -207,7 +208,7 @@ impl LogFolder {
         errors
     }
 
-    /// The folders of deleted partitions, and of records that were cut before a time.
+    /// The directories of deleted partitions, and of records truncated before `cut_before_ms`.
     fn deleted(&self, cut_before_ms: i64) -> Result<Vec<String>, DiskError> {
         let entries = self.disk.list(&self.path)?.into_iter();
         let deleted = entries.filter(|entry| {
@@ -222,12 +223,12 @@ impl LogFolder {
         self.disk.run(&DiskTask::RemoveFolder(self.path.join(name)))
     }
 
-    /// Puts a replica aside that is held in another folder as well: a crash between the promotion of a
-    /// copy and the end of the other replica leaves both. It is kept as a stray. If an unfinished move has
-    /// left only a checkpoint, that one promises no records any more.
+    /// Turns a replica into a stray because another log directory has it too. That happens after a crash between
+    /// promoting a future replica and deleting the original. If an unfinished move has left only a checkpoint entry, it
+    /// is reset so that it expects no records.
     ///
     /// # Errors
-    /// When its folder cannot be renamed.
+    /// Its directory cannot be renamed.
     pub fn set_aside(&self, identity: &LogIdentity, unique: Uuid) -> Result<(), FolderError> {
         let name = identity.folder_name();
         let _held = self.names.hold(&name);
@@ -250,25 +251,26 @@ impl LogFolder {
             return Ok(());
         }
         let LogIdentity { topic, partition, .. } = identity;
-        // A topic's id is drawn at random and never used again.
+        // The topic id makes the name unique, because it is random and never reused.
         let aside = if self.doomed.lock().contains(&(found, *partition)) {
             deleted_name(topic, *partition, found)
         } else {
-            // It is kept, under a name that the journal does not know.
+            // Sync the log's own files, because it is kept under a name that the journal does not know.
             self.journal.settle(folder)?;
             self.free_stray_name(identity, found)?
         };
         self.take_away(&LogIdentity { topic_id: found, ..identity.clone() }, &aside)
     }
 
-    /// The topic whose files have a partition's name.
+    /// The id of the topic that owns the directory with this partition's name.
     fn owner_of(&self, identity: &LogIdentity) -> Result<Option<TopicId>, DiskError> {
         let promised =
             self.state.lock().checkpoints.promised_topic(&identity.topic, identity.partition);
         topic_or(&*self.disk, &self.path.join(identity.folder_name()), promised)
     }
 
-    /// A name for a stray with this topic id. If the same bit of an id is damaged twice, the first name is taken.
+    /// An unused name for a stray with this topic id. The first candidate may exist already if the same bit of an id
+    /// was corrupted twice.
     fn free_stray_name(&self, identity: &LogIdentity, mut id: Uuid) -> Result<String, DiskError> {
         loop {
             let name = stray_name(&identity.topic, identity.partition, id);

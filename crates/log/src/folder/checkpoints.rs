@@ -1,8 +1,7 @@
-//! The four checkpoint files of a folder, as one table.
+//! The four checkpoint files of a log directory, as one table.
 //!
-//! Kafka's files name a partition as its folder does. A fifth one, our own, says of which topic the
-//! entry is: so an entry without a folder is told from one that is left of a topic that had the name
-//! before.
+//! Kafka's files identify a partition only by topic name and index. A fifth file, our own, adds each entry's topic id.
+//! It distinguishes an entry whose directory was lost from one left by an earlier topic with the same name.
 
 use super::names::was_given_up;
 use super::{FoundPartition, METADATA_TOPIC, PartitionCheckpoint};
@@ -23,21 +22,21 @@ pub(crate) const TOPICS: &str = ".headwater-topics";
 
 type Key = (String, i32);
 
-/// What is known of all partitions.
+/// The checkpoint entries of all partitions.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoints {
     by_partition: BTreeMap<Key, PartitionCheckpoint>,
-    /// Of which topic an entry is, where that is known.
+    /// The topic id of each entry, if it is known.
     topics: Topics,
-    /// What the file of topics holds.
+    /// The content of `.headwater-topics` on disk.
     topics_written: String,
-    /// Forgotten, but still in the files.
+    /// Entries that were removed in memory but are still in the files.
     forgotten: BTreeSet<Key>,
 }
 
 impl Checkpoints {
-    /// Reads the files. A damaged one counts as missing. It also returns the names of those damaged ones without which a log may
-    /// begin too early or end too early.
+    /// Reads the files, and treats a damaged one as missing. Also returns the names of those damaged files whose loss
+    /// may make a log start or end too early.
     pub fn load(disk: &dyn Disk, folder: &Path) -> Result<(Self, Vec<&'static str>), DiskError> {
         let text_of = |name| -> Result<String, DiskError> {
             let bytes = read_whole(disk, &folder.join(name), FILE_BYTES_MAX)?.unwrap_or_default();
@@ -47,7 +46,7 @@ impl Checkpoints {
         let mut read = |name| -> Result<Offsets, DiskError> {
             let text = text_of(name)?;
             let offsets = parse_offsets(&text);
-            // Apache Kafka makes them empty, and fills them later.
+            // Apache Kafka creates checkpoint files empty, and fills them later.
             if offsets.is_err() && !text.is_empty() && [RECOVERY_POINTS, LOG_STARTS].contains(&name)
             {
                 damaged.push(name);
@@ -72,14 +71,14 @@ impl Checkpoints {
         Ok((loaded, damaged))
     }
 
-    /// Forgets partitions that are not there, except for those that should be: whose records were
-    /// durable, and among the `names` in the folder none says that they were given up. Returns
-    /// whether there were any.
+    /// Drops the entries of partitions without a directory, unless the partition was lost: it had durable records, and
+    /// none of `names` shows that it was deleted or moved aside. Returns whether any entry was dropped.
     pub fn retain(&mut self, found: &[FoundPartition], names: &BTreeSet<String>) -> bool {
         let mut there = BTreeSet::new();
         for found in found {
             let key = (found.topic.clone(), found.partition.0);
-            // If the entry promises records of another topic, the folder's id is damaged, or the folder was replaced.
+            // Keep the topic id of an entry with durable records. If the directory has another id, that id is corrupt
+            // or the directory was replaced.
             let is_promised = self.topics.contains_key(&key)
                 && self.by_partition.get(&key).is_some_and(PartitionCheckpoint::promises_records);
             if let Some(id) = found.topic_id.filter(|_| !is_promised) {
@@ -102,13 +101,13 @@ impl Checkpoints {
         left.len() != before
     }
 
-    /// The topic of which the checkpoints promise records under a name.
+    /// The topic id of a partition's entry, if the entry shows durable records.
     pub fn promised_topic(&self, topic: &str, partition: PartitionIndex) -> Option<TopicId> {
         let id = self.topics.get(&(topic.to_owned(), partition.0))?;
         self.get(topic, partition).promises_records().then_some(*id)
     }
 
-    /// Whether there was a file of topics when the others were read, or one was written since.
+    /// Whether `.headwater-topics` existed at load time, or was written since.
     pub fn has_file_of_topics(&self) -> bool {
         !self.topics_written.is_empty()
     }
@@ -117,7 +116,7 @@ impl Checkpoints {
         self.by_partition.get(&(topic.to_owned(), partition.0)).copied().unwrap_or_default()
     }
 
-    /// What is said of a partition, where it is known to be about that topic.
+    /// A partition's entry, if it is known to belong to this topic id.
     pub fn of(&self, identity: &LogIdentity) -> Option<PartitionCheckpoint> {
         let key = (identity.topic.clone(), identity.partition.0);
         self.topics.get(&key).filter(|id| **id == identity.topic_id)?;
@@ -138,15 +137,15 @@ impl Checkpoints {
         }
     }
 
-    /// Whether the files still say something about a partition that was forgotten.
+    /// Whether the files still have an entry that was removed in memory.
     pub fn file_has_forgotten(&self, topic: &str, partition: PartitionIndex) -> bool {
         self.forgotten.contains(&(topic.to_owned(), partition.0))
     }
 
-    /// What the files are to hold now.
+    /// Serialises the current entries.
     pub fn to_files(&self) -> CheckpointFiles {
         CheckpointFiles {
-            // A log's start goes first: a recovery point before it means nothing.
+            // Write the log start offsets first, because a recovery point is meaningless without its log start.
             texts: [
                 self.text(LOG_STARTS, |known| Some(known.log_start.0).filter(|start| *start > 0)),
                 self.text(RECOVERY_POINTS, |known| Some(known.recovery_point.0)),
@@ -172,7 +171,7 @@ impl Checkpoints {
         (name, partitions_to_text(&offsets))
     }
 
-    /// The files were written.
+    /// Records that `files` were written.
     pub fn note_written(&mut self, files: CheckpointFiles) {
         self.forgotten.retain(|key| !files.without.contains(key));
         self.topics_written =
@@ -185,9 +184,9 @@ impl Checkpoints {
 pub(crate) struct CheckpointFiles {
     /// By name, in the order in which they are written.
     texts: [(&'static str, String); 4],
-    /// The file of topics, where it is to be another one.
+    /// The new content of `.headwater-topics`, if it has changed.
     topics: Option<String>,
-    /// Forgotten partitions, of which they say nothing any more.
+    /// The removed entries that these files no longer contain.
     without: BTreeSet<Key>,
 }
 
@@ -197,7 +196,7 @@ impl CheckpointFiles {
         for (name, text) in &self.texts {
             write_whole_durably(disk, &folder.join(name), text.as_bytes())?;
         }
-        // Last: what is said of another topic must not be taken for this one's.
+        // Write the topic ids last, so that an old topic's offsets are never attributed to a new topic.
         if let Some(topics) = &self.topics {
             write_whole_durably(disk, &folder.join(TOPICS), topics.as_bytes())?;
         }

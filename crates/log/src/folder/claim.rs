@@ -1,4 +1,4 @@
-//! Whose a log folder is, how it was left and what is in it: what is found out when it is opened.
+//! The steps of opening a log directory: check its owner, detect a clean shutdown, and find its partitions.
 
 use super::names::FolderName;
 use super::properties::MetaProperties;
@@ -10,7 +10,7 @@ use super::{
 use crate::disk::{Disk, DiskTask, create_folder_durably, read_whole, write_whole_durably};
 use std::path::Path;
 
-/// Reads whose folder it is, and makes it ours when it is nobody's.
+/// Checks the owner in `meta.properties`, or claims the directory for this node if it has none.
 pub(super) fn claim(
     disk: &dyn Disk,
     path: &Path,
@@ -45,7 +45,7 @@ pub(super) fn claim(
     }
     let cluster_id = meta.cluster_id.clone().or(options.cluster_id);
     let directory_id = meta.directory_id.or(Some(options.new_directory_id));
-    // Somebody may have copied the file of a lost folder. No broker has used this one.
+    // If no broker has used this directory, an operator may have copied `meta.properties` from a lost one.
     let is_unused = |name: &str| name == META || may_be_in_new_folder(name);
     let begins_anew =
         meta.begins_anew || disk.list(path)?.iter().all(|entry| is_unused(&entry.name));
@@ -57,19 +57,19 @@ pub(super) fn claim(
     Ok(meta)
 }
 
-/// Whether a folder may hold a file of that name before any broker has used it. File systems, storage
-/// systems and git leave such files (`lost+found`, `.snapshot`, `.gitkeep`).
+/// Whether a log directory may hold a file of this name before any broker has used it. File systems, storage systems
+/// and git leave such files (`lost+found`, `.snapshot`, `.gitkeep`).
 fn may_be_in_new_folder(name: &str) -> bool {
     let is_of_broker = name == CLEAN_STOP || name.starts_with(OWN_FILES);
     name.starts_with('.') && !is_of_broker || ["meta.properties.tmp", "lost+found"].contains(&name)
 }
 
 impl LogFolder {
-    /// Makes an empty folder a log folder, durably. A folder that a broker has begun and holds no
-    /// partition yet gets the new directory id.
+    /// Durably formats an empty directory as a log directory. One that a broker has initialised but that has no
+    /// partitions yet gets the new directory id.
     ///
     /// # Errors
-    /// When it is in use, holds something, or cannot be written.
+    /// The directory is in use, is not empty, or cannot be written.
     pub fn format(disk: &dyn Disk, path: &Path, options: FolderOptions) -> Result<(), FolderError> {
         create_folder_durably(disk, path)?;
         let _lock = disk.lock(&path.join(LOCK))?;
@@ -101,7 +101,7 @@ pub(super) fn check_cluster(
     }
 }
 
-/// Reads the proof of a clean stop and durably takes it away.
+/// Reads the clean shutdown marker and durably removes it.
 pub(super) fn take_clean_stop(
     disk: &dyn Disk,
     path: &Path,
@@ -121,7 +121,7 @@ fn parse_broker_epoch(text: &str) -> i64 {
     digits.and_then(|digits| digits.parse().ok()).unwrap_or(-1)
 }
 
-/// The folders of partitions. It removes those whose creation was cut short.
+/// Lists the partition directories, and removes those whose creation was interrupted.
 pub(super) fn find_partitions(
     disk: &dyn Disk,
     path: &Path,
@@ -136,7 +136,7 @@ pub(super) fn find_partitions(
         }
         let folder = path.join(entry.name);
         let topic_id = topic_of(disk, &folder);
-        // The partition may get another log folder now, and these files would block its move to this one.
+        // The partition may get another log directory now, and these files would block a later move to this one.
         if matches!(topic_id, Ok(None)) && has_only_first_files(disk, &folder) {
             disk.run(&DiskTask::RemoveFolder(folder))?;
             continue;
@@ -151,7 +151,7 @@ pub(super) fn find_partitions(
     Ok(found)
 }
 
-/// Whether a partition's folder has files, and only those that are written before its first segment.
+/// Whether a partition directory has files, but only those that are written before its first segment.
 fn has_only_first_files(disk: &dyn Disk, folder: &Path) -> bool {
     let is_first = |name: &str| {
         ["partition.metadata", "leader-epoch-checkpoint"].contains(&name.trim_end_matches(".tmp"))

@@ -1,9 +1,9 @@
-//! Copies of logs that are on their way here from another log folder (KIP-113).
+//! Future replicas: copies of logs that are moving here from another log directory (KIP-113).
 //!
-//! A copy grows in `topic-partition.unique-future`, which nobody takes for a replica: a start after a
-//! crash puts it away. Once it holds everything, [`LogFolder::promote_future`] gives it the replica's
-//! name, durably; then the other folder gives its own up with [`LogFolder::delete_log`]. A crash
-//! between the two leaves two replicas of the same content, and never none.
+//! The copy grows in `topic-partition.unique-future`, which never counts as a replica: startup after a crash discards
+//! it. Once it has caught up, [`LogFolder::promote_future`] durably gives it the replica's name. The other log
+//! directory then deletes the original with [`LogFolder::delete_log`]. A crash between the two steps leaves two
+//! identical replicas, and never none.
 
 use super::names::{deleted_name, future_name, stray_name};
 use super::{FolderError, LogFolder, PartitionCheckpoint};
@@ -50,7 +50,8 @@ impl LogFolder {
             let _held = self.names.hold(&name);
             self.move_other_topic_aside(identity, &final_folder)?;
             if self.has_folder(&name)? {
-                // It is of the same partition or has no topic id. The replica lies elsewhere, but these files are kept.
+                // The directory belongs to the same partition or has no topic id. The real replica is elsewhere, but
+                // keep these files as a stray.
                 self.promise_nothing_of(identity)?;
                 let aside = self.path.join(stray_name(topic, *partition, unique));
                 self.rename_durably(&final_folder, &aside)?;
@@ -69,7 +70,7 @@ impl LogFolder {
     /// appended to `from` any more, unless this fails.
     ///
     /// # Errors
-    /// The copy is discarded, as far as the disk allows, and `from` stays what it was.
+    /// On an error the copy is discarded, as far as the disk allows, and `from` is unchanged.
     pub fn promote_future(
         &self,
         future: FutureLog,
@@ -83,7 +84,7 @@ impl LogFolder {
         if promoted.is_err() {
             let deleted = self.path.join(deleted_name(&identity.topic, identity.partition, unique));
             for folder in [log.folder().to_owned(), self.path.join(identity.folder_name())] {
-                // The error that is told is the first one.
+                // Ignore cleanup errors, and return the original one.
                 let _ = self.rename_durably(&folder, &deleted);
             }
             self.state.lock().checkpoints.forget(&identity.topic, identity.partition);
@@ -103,16 +104,16 @@ impl LogFolder {
         let _held = self.names.hold(&name);
         log.take_over(from, now_ms)?;
         let closed = log.close_clean()?;
-        // Before the name, for the first offset is said nowhere else.
+        // Write the checkpoint before the rename, because the log start offset is stored nowhere else.
         let checkpoint = PartitionCheckpoint {
             recovery_point: closed.recovery_point,
             log_start: closed.log_start,
             high_watermark,
             cleaned_to: closed.cleaned_to,
         };
-        // It may have been here before.
+        // This log directory may have given up the same partition earlier.
         self.state.lock().given_up.remove(&(identity.topic_id, identity.partition));
-        // Without a turn, because its holder may be waiting to ask this very log.
+        // Do not take the `CheckpointTurn` lock, because its holder may be waiting for this log.
         self.note_checkpoints(&[(identity.clone(), checkpoint)])?;
         let folder = self.path.join(&name);
         self.rename_durably(log.folder(), &folder)?;
@@ -125,10 +126,10 @@ impl LogFolder {
         Ok(log)
     }
 
-    /// Gives a copy up; its files go with those of deleted partitions.
+    /// Discards a future replica. Its files are removed with those of deleted partitions.
     ///
     /// # Errors
-    /// When its folder cannot be renamed; the next start tries again.
+    /// Its directory cannot be renamed. The next startup tries again.
     pub fn discard_future(&self, future: FutureLog) -> Result<(), FolderError> {
         let FutureLog { log, unique } = future;
         let LogIdentity { topic, partition, .. } = log.identity();
@@ -140,7 +141,7 @@ impl LogFolder {
     }
 }
 
-/// Puts away the copies that an earlier run did not finish: their files go with those of deleted
+/// Discards the future replicas that an earlier run did not finish. Their files are removed with those of deleted
 /// partitions.
 pub(super) fn put_futures_away(disk: &dyn Disk, path: &Path) -> Result<(), DiskError> {
     let mut any = false;

@@ -1,17 +1,17 @@
-//! Who changes what a partition folder's name stands for has the name for itself meanwhile, also
-//! while it waits for the disk. Others change other names.
+//! Locks on the names of partition directories. A thread that changes what a name refers to holds its lock, even while
+//! it waits for the disk. Other names are not blocked.
 
 use parking_lot::{Condvar, Mutex};
 use std::collections::BTreeSet;
 
-/// Names that somebody has for itself.
+/// The currently locked names.
 #[derive(Debug, Default)]
 pub(super) struct HeldNames {
     held: Mutex<BTreeSet<String>>,
     given_back: Condvar,
 }
 
-/// Gives the name back when it is dropped.
+/// Unlocks the name when it is dropped.
 #[derive(Debug)]
 pub(super) struct HeldName<'a> {
     of: &'a HeldNames,
@@ -19,7 +19,7 @@ pub(super) struct HeldName<'a> {
 }
 
 impl HeldNames {
-    /// Waits until nobody has the name.
+    /// Waits until the name is free, and locks it.
     pub fn hold<'a>(&'a self, name: &'a str) -> HeldName<'a> {
         let mut held = self.held.lock();
         while !held.insert(name.to_owned()) {

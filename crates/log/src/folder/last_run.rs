@@ -1,7 +1,8 @@
-//! `.headwater-run`: names the last run of the broker that has used this folder, so that a copy from before is noticed.
+//! `.headwater-run` identifies the last broker run that used this log directory, so that a stale copy of the directory
+//! is detected.
 //!
-//! The line has the run's incarnation id and the epoch of the registration before it. A run writes it before it registers,
-//! so the cluster knows one of both whenever the broker crashes.
+//! The line has the run's incarnation id and the epoch of the previous registration. A run writes it before it
+//! registers, so the cluster knows one of the two no matter when the broker crashes.
 
 use super::{FolderError, LogFolder, SMALL_FILE_BYTES_MAX};
 use crate::disk::{DiskTask, read_whole, write_whole_durably};
@@ -18,8 +19,9 @@ impl LogFolder {
         Ok(read_whole(&*self.disk, &self.path.join(FILE), SMALL_FILE_BYTES_MAX)?.is_some())
     }
 
-    /// Notes a run that is about to register. `known` is the incarnation id and the epoch of the last registration, if it
-    /// names this folder. If the folder has missed that run, it [begins anew](Self::begins_anew) and the result is true.
+    /// Records a run that is about to register. `known` is the incarnation id and the epoch of the last registration,
+    /// if it lists this log directory. If the directory has missed that run, it is stale: it [begins
+    /// anew](Self::begins_anew) and the result is true.
     ///
     /// # Errors
     /// A file cannot be read or written.
@@ -39,7 +41,8 @@ impl LogFolder {
         }
         let line = format!("{incarnation} {}\n", known.map_or(-1, |(_, epoch)| epoch));
         match write_whole_durably(&*self.disk, &path, line.as_bytes()) {
-            // A broker must start on a full disk. The old line would make this folder look like a copy.
+            // A broker must be able to start on a full disk. Remove the old line, because it would make this directory
+            // look like a stale copy.
             Err(error) if error.lacks_only_room() => {
                 if noted.is_some() {
                     self.disk.run(&DiskTask::Unlink(path))?;

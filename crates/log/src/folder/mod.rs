@@ -1,10 +1,9 @@
-//! A log folder: a directory full of logs that fails as one.
+//! A log directory: a set of logs that go offline together.
 //!
-//! It belongs to one node of one cluster (`meta.properties`), is used by one process at a time
-//! (`.lock`), remembers how far its logs were synced (the checkpoints), and proves a clean stop
-//! (`.kafka_cleanshutdown`), a proof that is gone durably before anything is appended. A checkpoint
-//! entry never outlives its partition: a topic created anew under the same name must not inherit a
-//! recovery point.
+//! It belongs to one node of one cluster (`meta.properties`), and one process uses it at a time (`.lock`). Its
+//! checkpoints record how far its logs were synced. The clean shutdown marker (`.kafka_cleanshutdown`) is durably
+//! removed before anything is appended. A checkpoint entry never outlives its partition, because a recreated topic with
+//! the same name must not inherit a recovery point.
 //!
 //! Its journal makes small appends to many logs durable at once: see [`Journal`].
 
@@ -46,26 +45,26 @@ use std::sync::Arc;
 const LOCK: &str = ".lock";
 pub(crate) const META: &str = "meta.properties";
 pub(crate) const CLEAN_STOP: &str = ".kafka_cleanshutdown";
-/// The controller's own log, which no topic stands behind.
+/// The name of the controller's metadata log, which is not a real topic.
 pub(crate) const METADATA_TOPIC: &str = "__cluster_metadata";
-/// Largest of the small files that is read.
+/// The size limit for reading small files.
 const SMALL_FILE_BYTES_MAX: u64 = 64 * 1024;
 
-/// A folder was not opened, or cannot be used any more.
+/// A log directory could not be opened, or is no longer usable.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
-    /// Another broker has it.
+    /// Another broker holds its lock.
     #[error("the log directory {} is in use by another broker", folder.display())]
     InUse {
-        /// The folder.
+        /// The log directory.
         folder: PathBuf,
     },
     /// It belongs to another node or cluster, was written by a newer version, or by something else.
     #[error("{}: {problem}", file.display())]
     Foreign {
-        /// The file that says so.
+        /// The file that shows the mismatch.
         file: PathBuf,
-        /// What it says.
+        /// A description of the problem.
         problem: String,
     },
     /// A file operation failed.
@@ -87,14 +86,14 @@ impl From<LockError> for FolderError {
     }
 }
 
-/// How to open a folder.
+/// The options for opening a log directory.
 #[derive(Clone, Debug)]
 pub struct FolderOptions {
     /// This node.
     pub node: BrokerId,
     /// The cluster, where it is known already.
     pub cluster_id: Option<String>,
-    /// The folder's id if it has none yet.
+    /// The id to assign if the directory has none yet.
     pub new_directory_id: DirectoryId,
     /// Bytes of each of the journal's two files; [`FolderOptions::JOURNAL_BYTES`] in the ordinary
     /// case.
@@ -102,36 +101,36 @@ pub struct FolderOptions {
 }
 
 impl FolderOptions {
-    /// Bytes of each of the journal's two files where nothing else is wanted.
+    /// The default size of each of the journal's two files.
     pub const JOURNAL_BYTES: u64 = FILE_BYTES_DEFAULT;
 
-    /// The ordinary options of a node's folder.
+    /// The default options for a node's log directory.
     pub fn new(node: BrokerId, cluster_id: Option<String>, new_directory_id: DirectoryId) -> Self {
         Self { node, cluster_id, new_directory_id, journal_bytes: Self::JOURNAL_BYTES }
     }
 }
 
-/// Proof that a folder was stopped cleanly.
+/// The content of a log directory's clean shutdown marker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct CleanStop {
     /// The epoch in which the broker was registered when it stopped, or -1.
     pub broker_epoch: i64,
 }
 
-/// A partition folder that was found.
+/// A partition directory found at startup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundPartition {
     /// The topic's name.
     pub topic: String,
-    /// The topic's id, where the folder says one.
+    /// The topic id, if the directory records one.
     pub topic_id: Option<TopicId>,
     /// The partition.
     pub partition: PartitionIndex,
-    /// Where it is.
+    /// The directory's path.
     pub folder: PathBuf,
 }
 
-/// What is checkpointed about one log.
+/// The checkpointed offsets of one log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PartitionCheckpoint {
     /// Everything before it is on stable storage in the log's own files:
@@ -146,13 +145,13 @@ pub struct PartitionCheckpoint {
 }
 
 impl PartitionCheckpoint {
-    /// Whether there must be records of which it speaks.
+    /// Whether the entry shows that the log has durable records.
     fn promises_records(&self) -> bool {
         self.recovery_point > self.log_start.as_end()
     }
 }
 
-/// A folder full of logs. The lock is given back when it is dropped.
+/// A log directory. Dropping it releases its lock.
 #[derive(Debug)]
 pub struct LogFolder {
     disk: Arc<dyn Disk>,
@@ -161,19 +160,19 @@ pub struct LogFolder {
     clean_stop: Option<CleanStop>,
     unsynced_at_open: Option<BTreeSet<TopicId>>,
     found: Vec<FoundPartition>,
-    /// Partition folders that somebody opens, renames or takes away. Taken before the locks below.
+    /// Locks the partition directories that are being opened, renamed or removed. Acquired before the locks below.
     names: HeldNames,
     /// Held from the collecting of checkpoints until they are written: see [`CheckpointTurn`].
     checkpoint_turn: Mutex<()>,
     /// Held while the checkpoint files are written.
     checkpoint_files: Mutex<()>,
-    /// Never held over I/O, for whoever opens a log needs it.
+    /// Never held across I/O, because opening any log needs it.
     state: Mutex<State>,
-    /// Partitions of deleted topics whose folders are still to be renamed.
+    /// Partitions of deleted topics whose directories are not renamed yet.
     doomed: Mutex<BTreeSet<(TopicId, PartitionIndex)>>,
-    /// When the folders of deleted partitions were first seen.
+    /// When each deleted partition's directory was first seen.
     deleted_seen_ms: Mutex<BTreeMap<String, i64>>,
-    /// Bounds what its logs cache together.
+    /// Bounds the total size of its logs' tail caches.
     tail_budget: Arc<TailBudget>,
     journal: Arc<Journal>,
     replayed: ReplaySummary,
@@ -184,20 +183,20 @@ pub struct LogFolder {
 struct State {
     meta: MetaProperties,
     checkpoints: Checkpoints,
-    /// Folders whose log was opened since the start, and of which topic: the clean stop says
-    /// nothing about them now.
+    /// The partition directories opened since startup, with their topic ids. The clean shutdown marker no longer
+    /// applies to them.
     opened: BTreeMap<String, TopicId>,
-    /// Partitions that were given up since the turn to write checkpoints was last taken. Their logs may have been
-    /// asked before, and what they said must not be written any more.
+    /// Partitions removed since the `CheckpointTurn` lock was last taken. Their offsets may already have been
+    /// collected, and must not be written.
     given_up: BTreeSet<(TopicId, PartitionIndex)>,
 }
 
 impl LogFolder {
-    /// Opens a folder (creating it when missing), takes its lock, checks whose it is, reads its
-    /// checkpoints and whether it was stopped cleanly, and durably removes the proof of that.
+    /// Opens a log directory, and creates it if it is missing. Takes its lock, checks its owner, reads its checkpoints,
+    /// and reads and durably removes the clean shutdown marker.
     ///
     /// # Errors
-    /// When it is in use, foreign, or cannot be read or written.
+    /// The directory is in use, belongs to another node or cluster, or cannot be read or written.
     pub fn open(
         disk: Arc<dyn Disk>,
         path: &Path,
@@ -205,10 +204,11 @@ impl LogFolder {
     ) -> Result<Self, FolderError> {
         create_folder_durably(&*disk, path)?;
         let lock = disk.lock(&path.join(LOCK))?;
-        // The previous owner may have changed names until it lost the lock.
+        // Sync again under the lock, because the previous owner may have changed directory entries until it lost the
+        // lock.
         disk.run(&DiskTask::SyncFolder(path.to_owned()))?;
         let journal_bytes = options.journal_bytes;
-        // Drawn at random at every start.
+        // `new_directory_id` is random at every startup, so it can serve as the salt.
         let (salt, _) = options.new_directory_id.0.split_first_chunk().unwrap_or((&[0; 8], &[]));
         let salt = u64::from_be_bytes(*salt);
         let meta = claim(&*disk, path, options)?;
@@ -216,7 +216,7 @@ impl LogFolder {
         let (mut checkpoints, mut damaged_files) = Checkpoints::load(&*disk, path)?;
         damaged_files.extend(replay.damaged_files());
         if !damaged_files.is_empty() {
-            // First, because the next steps write those files anew.
+            // Record the damage first, because the next steps rewrite those files.
             unsynced::list_all(&*disk, path)?;
         }
         let (journal, replayed) = replay.run(Arc::clone(&disk), path, journal_bytes, salt)?;
@@ -233,7 +233,7 @@ impl LogFolder {
             checkpoints.note_written(files);
         }
         let unsynced_at_open = unsynced::load(&*disk, path)?;
-        // Last: a folder that cannot be opened keeps it.
+        // Remove the clean shutdown marker last, so that a failed open keeps it.
         let clean_stop = take_clean_stop(&*disk, path)?;
         let state = Mutex::new(State {
             meta,
@@ -267,12 +267,12 @@ impl LogFolder {
         &self.damaged_files
     }
 
-    /// What its journal was found to hold when it was opened.
+    /// The summary of the journal replay when the directory was opened.
     pub fn replayed(&self) -> ReplaySummary {
         self.replayed
     }
 
-    /// Where it is.
+    /// The directory's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -282,13 +282,13 @@ impl LogFolder {
         self.state.lock().meta.directory_id.unwrap_or_default()
     }
 
-    /// Whether it is an empty folder or an old copy that has taken the place of a lost one. The cluster must then learn that
-    /// the replicas in it have lost their records, before one of them is elected.
+    /// Whether it is an empty directory or a stale copy that replaces a lost one. The cluster must then learn that its
+    /// replicas have lost their records, before one of them is elected.
     pub fn begins_anew(&self) -> bool {
         self.state.lock().meta.begins_anew
     }
 
-    /// Durably notes that the cluster knows it.
+    /// Durably clears `begins_anew`, once the cluster knows of the lost records.
     ///
     /// # Errors
     /// When the file cannot be written.
@@ -311,15 +311,16 @@ impl LogFolder {
         self.state.lock().meta.cluster_id.clone()
     }
 
-    /// Durably notes the cluster it belongs to, once the metadata of that cluster is durable. From then on
-    /// [`survey_folder`] tells the folder from a new one, also while it holds no partition.
+    /// Durably records the cluster id, once that cluster's metadata is durable. From then on, [`survey_folder`] can
+    /// distinguish this log directory from a new one, even if it has no partitions.
     ///
     /// # Errors
-    /// When it belongs to another one already, or the file cannot be written.
+    /// The directory already belongs to another cluster, or the file cannot be written.
     pub fn adopt_cluster(&self, cluster_id: &str) -> Result<(), FolderError> {
         let meta = self.state.lock().meta.clone();
         check_cluster(&self.path, &meta, cluster_id)?;
-        // Apache Kafka's tools write a cluster id into new folders, too. This file is ours alone.
+        // Create a file that only Headwater writes, because Apache Kafka's tools also put a cluster id into new
+        // directories.
         self.begin_file_of_topics()?;
         if meta.cluster_id.is_none() {
             let meta = MetaProperties { cluster_id: Some(cluster_id.to_owned()), ..meta };
@@ -329,29 +330,28 @@ impl LogFolder {
         Ok(())
     }
 
-    /// How it was stopped before: `None` after a crash (or when it is new).
+    /// The previous run's clean shutdown marker; `None` after a crash, or in a new directory.
     pub fn clean_stop(&self) -> Option<CleanStop> {
         self.clean_stop
     }
 
-    /// The partition folders found at open, in the order of names. Those of unknown topics
-    /// are strays: they are kept.
+    /// The partition directories found at open, sorted by name. Those of unknown topics are strays, and are kept.
     pub fn found(&self) -> &[FoundPartition] {
         &self.found
     }
 
-    /// What the checkpoints say about a partition.
+    /// A partition's checkpointed offsets.
     pub fn checkpoint(&self, topic: &str, partition: PartitionIndex) -> PartitionCheckpoint {
         self.state.lock().checkpoints.get(topic, partition)
     }
 
     /// Opens (or makes ready to create) the log of a partition. May take long after a crash.
     ///
-    /// A folder of another topic in its place is moved aside first: whoever opens a log knows that
-    /// its topic has the name now. It is a deleted one where the other topic is known to be deleted
-    /// ([`will_delete`](Self::will_delete)), else a stray, which is kept.
+    /// If another topic's directory has the name, it is moved aside first, because the caller knows that its own topic
+    /// owns the name now. That directory is marked as deleted if its topic is known to be deleted
+    /// ([`will_delete`](Self::will_delete)), and is otherwise kept as a stray.
     ///
-    /// A log whose folder is gone though records in it were durable is a damaged one.
+    /// A log counts as damaged if it had durable records but its directory is missing.
     ///
     /// # Errors
     /// As [`Log::open`], and when a stale checkpoint cannot be removed.
@@ -389,15 +389,16 @@ impl LogFolder {
         log.share_tail_budget(&self.tail_budget);
         log.use_journal(&self.journal);
         let (OpenKind::AfterCleanStop(known) | OpenKind::AfterCrash(known)) = kind;
-        // These records count from now on. Without the note, the next recovery would take damage in them for a torn end.
+        // The recovered records count as durable from now on. Record that in the journal, or the next recovery would
+        // mistake damage in them for a torn tail.
         if is_journaled && log.recovered().is_some() && known.known_end < log.durable_end() {
             self.journal.note_recovered(log.identity(), log.durable_end())?;
         }
         Ok(log)
     }
 
-    /// Whether there must be records of a partition, by what the checkpoints and the journal say of
-    /// its topic. Does not touch the disk.
+    /// Whether the checkpoints or the journal show durable records for this partition and topic id. Does not touch the
+    /// disk.
     pub fn expects_log(&self, identity: &LogIdentity) -> bool {
         self.known_of(identity).promises_records()
     }
@@ -418,7 +419,7 @@ impl LogFolder {
         self.what_is_known(identity, checkpoint)
     }
 
-    /// What a checkpoint and the journal say together.
+    /// Merges a checkpoint entry with the journal's offsets for the log.
     fn what_is_known(
         &self,
         identity: &LogIdentity,
@@ -442,10 +443,10 @@ impl LogFolder {
         Checkpointed { recovery_point, known_end, log_start, cleaned_to }
     }
 
-    /// Whether a partition has a folder.
+    /// Whether the partition's directory exists.
     ///
     /// # Errors
-    /// When the disk cannot tell.
+    /// The directory cannot be listed.
     pub fn has_log(&self, identity: &LogIdentity) -> Result<bool, DiskError> {
         self.has_folder(&identity.folder_name())
     }
@@ -458,8 +459,8 @@ impl LogFolder {
         }
     }
 
-    /// A log was mended while nobody had it open: what the journal knows of its end holds no more.
-    /// Its new recovery point is to be checkpointed next.
+    /// Discards the journal's end offset for a log that was repaired offline. The caller must checkpoint the new
+    /// recovery point next.
     ///
     /// # Errors
     /// When the journal cannot be written.
@@ -467,8 +468,7 @@ impl LogFolder {
         Ok(self.journal.forget(identity)?)
     }
 
-    /// One task that makes durable what all of `plans` would: group commit. Give each plan back to
-    /// its log with the task's result.
+    /// A group commit: one task that performs all of `plans`. Return each plan to its log with the task's result.
     pub fn commit_task<'a>(&self, plans: impl IntoIterator<Item = &'a SyncPlan>) -> DiskTask {
         DiskTask::Commit(Commit::cheapest(&self.journal, plans.into_iter().cloned().collect()))
     }
@@ -482,12 +482,12 @@ impl LogFolder {
     /// Lets the journal close the files that were not written since the last call, if they are many. May take long.
     ///
     /// # Errors
-    /// When a sync fails, which is final for the folder.
+    /// A sync failed, which takes the log directory offline.
     pub fn release_idle_files(&self) -> Result<(), FolderError> {
         Ok(self.journal.release_idle_files()?)
     }
 
-    /// Room on its file system.
+    /// The free and total space of its file system.
     ///
     /// # Errors
     /// When the system cannot tell.
@@ -501,7 +501,7 @@ impl LogFolder {
     }
 }
 
-/// What a check of the files looks at besides.
+/// Internals that the `check` module needs.
 pub(crate) mod parts {
     pub(crate) use super::checkpoints::{
         CLEANED, Checkpoints, HIGH_WATERMARKS, LOG_STARTS, RECOVERY_POINTS, TOPICS,
@@ -512,30 +512,31 @@ pub(crate) mod parts {
 }
 
 impl State {
-    /// Whether what its log said of itself is to be written: it is still here.
+    /// Whether to write a log's collected offsets, that is, whether the partition is still here.
     fn is_to_be_checkpointed(&self, identity: &LogIdentity) -> bool {
         !self.belongs_to_other(identity)
             && !self.given_up.contains(&(identity.topic_id, identity.partition))
     }
 
-    /// The partition is about to go. If it stays, only one of its checkpoints is left out.
+    /// Marks a partition as about to be removed. If it stays after all, it misses only one checkpoint.
     fn give_up(&mut self, identity: &LogIdentity) {
         self.given_up.insert((identity.topic_id, identity.partition));
     }
 
-    /// Whether the partition's name was opened as another topic's.
+    /// Whether another topic has opened a log under this partition's directory name.
     fn belongs_to_other(&self, identity: &LogIdentity) -> bool {
         let opened = self.opened.get(&identity.folder_name());
         opened.is_some_and(|topic| *topic != identity.topic_id)
     }
 }
 
-/// The topic that a partition's folder says it belongs to, where there is one and it says so.
+/// The topic id in a partition directory, if the directory exists and records one.
 pub(crate) fn topic_of(disk: &dyn Disk, folder: &Path) -> Result<Option<TopicId>, DiskError> {
     topic_or(disk, folder, None)
 }
 
-/// The same, with a stand-in for a damaged id. A missing one has none, because operators remove it to give the files to a new topic.
+/// Like `topic_of`, but returns `stand_in` for a corrupt id. A missing file still gives `None`, because operators
+/// remove it to hand the data to a new topic.
 fn topic_or(
     disk: &dyn Disk,
     folder: &Path,

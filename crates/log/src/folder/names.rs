@@ -1,4 +1,4 @@
-//! The names of partition folders, and the file in them that says which topic it is.
+//! The names of partition directories, and their `partition.metadata` file.
 
 use crate::log::LogIdentity;
 use headwater_types::{Offset, PartitionIndex, TopicId, TopicPartition, Uuid};
@@ -6,25 +6,25 @@ use std::collections::BTreeSet;
 
 /// Longest name that file systems take.
 const NAME_BYTES_MAX: usize = 255;
-/// Ends the name of a folder that is on its way out.
+/// The suffix of a directory that awaits deletion.
 const DELETE: &str = "-delete";
-/// Ends the name of a copy that is on its way here from another log folder.
+/// The suffix of a future replica, which is moving here from another log directory.
 const FUTURE: &str = "-future";
-/// Ends the name of a folder that was in the way of another topic's partition.
+/// The suffix of a directory that was moved aside for another topic's partition.
 const STRAY: &str = "-stray";
-/// Ends the name of a damaged replica that is kept until a new copy is complete.
+/// The suffix of a damaged replica that is kept until a new copy is complete.
 const DAMAGED: &str = "-damaged";
-/// Ends the name of a folder with committed records that a replica has cut.
+/// The suffix of a directory with committed records that a replica has truncated.
 const CUT: &str = "-cut";
 
-/// What the name of a folder says.
+/// A parsed directory name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum FolderName {
     /// A partition.
     Partition { topic: String, partition: PartitionIndex },
-    /// On its way out.
+    /// A partition that awaits deletion.
     Deleted,
-    /// None of ours, a stray, or a replica that is being moved.
+    /// An unknown directory, a stray, or a replica that is being moved.
     Other,
 }
 
@@ -44,18 +44,17 @@ impl FolderName {
     }
 }
 
-/// The name that a partition's folder gets when it is deleted.
+/// The name that a partition directory gets when it is deleted.
 pub(crate) fn deleted_name(topic: &str, partition: PartitionIndex, unique: Uuid) -> String {
     name_aside(topic, partition, unique, DELETE)
 }
 
-/// The name that a folder gets whose topic is not known to be deleted, when another topic needs its
-/// name.
+/// The new name of a directory when another topic needs its name, and its own topic is not known to be deleted.
 pub(crate) fn stray_name(topic: &str, partition: PartitionIndex, unique: Uuid) -> String {
     name_aside(topic, partition, unique, STRAY)
 }
 
-/// Whether one of the names in a log folder says that a partition of a topic was deleted or put aside.
+/// Whether a name in the log directory shows that this topic id's partition was deleted or moved aside.
 pub(crate) fn was_given_up(
     names: &BTreeSet<String>,
     topic: &str,
@@ -72,7 +71,7 @@ pub(crate) fn damaged_name(topic: &str, partition: PartitionIndex, id: TopicId) 
     name_aside(topic, partition, id, DAMAGED)
 }
 
-/// The partition of such a replica; `None` for any other name.
+/// Parses a name from `damaged_name`; `None` for any other name.
 pub(crate) fn parse_damaged_name(name: &str) -> Option<TopicPartition> {
     let (front, id) = name.strip_suffix(DAMAGED)?.rsplit_once('.')?;
     Some(TopicPartition {
@@ -81,15 +80,15 @@ pub(crate) fn parse_damaged_name(name: &str) -> Option<TopicPartition> {
     })
 }
 
-/// The name of the folder for the records that a replica cuts. The first half of its id is the time.
+/// The name of the directory that keeps a replica's truncated records. The first half of its id is the time.
 pub(crate) fn cut_name(log: &LogIdentity, first: Offset, now_ms: i64) -> String {
-    // The topic's id keeps long names apart, which are shortened.
+    // Mix in the topic id, because long topic names are shortened and could collide.
     let rest = u128::from_be_bytes(log.topic_id.0) as u64 ^ first.0 as u64;
     let unique = u128::from(now_ms as u64) << 64 | u128::from(rest);
     name_aside(&log.topic, log.partition, Uuid(unique.to_be_bytes()), CUT)
 }
 
-/// The time in such a name; `None` for any other name.
+/// The time in a name from `cut_name`; `None` for any other name.
 pub(crate) fn cut_at_ms(name: &str) -> Option<i64> {
     let (_, id) = name.strip_suffix(CUT)?.rsplit_once('.').filter(|(_, id)| id.len() == 32)?;
     Some((u128::from_str_radix(id, 16).ok()? >> 64) as i64)
@@ -100,7 +99,7 @@ pub(crate) fn future_name(topic: &str, partition: PartitionIndex, unique: Uuid) 
     name_aside(topic, partition, unique, FUTURE)
 }
 
-/// The name under which such a copy is put away; `None` where the name is none of those.
+/// The `-delete` name for a future replica's directory; `None` for any other name.
 pub(crate) fn deleted_name_of_future(name: &str) -> Option<String> {
     let (partition, unique) = name.strip_suffix(FUTURE)?.rsplit_once('.')?;
     let is_unique = unique.len() == 32 && unique.bytes().all(|byte| byte.is_ascii_hexdigit());

@@ -1,15 +1,15 @@
-//! `meta.properties`: whose folder it is.
+//! `meta.properties`: the identity of a log directory.
 
 use headwater_types::{BrokerId, DirectoryId};
 use std::collections::BTreeMap;
 
-/// What the file says.
+/// The parsed file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct MetaProperties {
     pub node: BrokerId,
     pub cluster_id: Option<String>,
     pub directory_id: Option<DirectoryId>,
-    /// The folder has taken the place of another one, and the cluster does not know yet that the records are gone.
+    /// The directory replaces a lost one, and the cluster does not know yet that the records are gone.
     pub begins_anew: bool,
 }
 

@@ -1,7 +1,7 @@
-//! What a log folder holds, found out before anything in it is changed.
+//! Inspects a log directory before anything in it is changed.
 //!
-//! A broker must refuse a folder that Apache Kafka wrote, and one whose disk is not mounted, without
-//! taking away the proof of a clean stop or writing a file.
+//! A broker must reject a directory that Apache Kafka wrote, or whose disk is not mounted, without removing the clean
+//! shutdown marker or writing a file.
 
 use super::names::FolderName;
 use super::{META, METADATA_TOPIC, SMALL_FILE_BYTES_MAX};
@@ -9,7 +9,7 @@ use crate::disk::{Disk, DiskError, FolderEntry, read_whole};
 use crate::folder::properties::MetaProperties;
 use std::path::{Path, PathBuf};
 
-/// Begins the names of the files that only Headwater writes into a log folder.
+/// The prefix of the files that only Headwater writes into a log directory.
 pub(super) const OWN_FILES: &str = ".headwater-";
 /// The file in which the controller of Apache Kafka keeps its vote.
 const KAFKA_QUORUM_STATE: &str = "quorum-state";
@@ -17,7 +17,7 @@ const KAFKA_QUORUM_STATE: &str = "quorum-state";
 /// Files that a controller writes before it has any metadata.
 const BEFORE_THE_LOG: [&str; 2] = ["voter-set", "raft-state"];
 
-/// Which controller wrote the metadata log of a folder.
+/// Which implementation wrote a log directory's metadata log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetadataLog {
     /// There is none.
@@ -28,16 +28,16 @@ pub enum MetadataLog {
     Kafka,
 }
 
-/// What a log folder holds.
+/// A summary of a log directory's content.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FolderSurvey {
-    /// The folder.
+    /// The log directory.
     pub folder: PathBuf,
-    /// Whether it has a `meta.properties`: a broker has used it, or somebody has formatted it.
+    /// Whether it has a `meta.properties`, because a broker has used it or it was formatted.
     pub has_identity: bool,
-    /// The cluster that it belongs to, where it says so.
+    /// Its cluster id, if it records one.
     pub cluster_id: Option<String>,
-    /// How many partitions it holds, without the metadata's own.
+    /// The number of partitions, excluding the metadata log.
     pub partitions: usize,
     /// Whether it has files that only Headwater writes.
     pub has_own_files: bool,
@@ -45,10 +45,10 @@ pub struct FolderSurvey {
     pub metadata: MetadataLog,
 }
 
-/// Looks at a log folder and changes nothing. A missing folder is an empty one.
+/// Inspects a log directory without changing it. A missing directory counts as empty.
 ///
 /// # Errors
-/// When the folder cannot be read.
+/// The directory cannot be read.
 pub fn survey_folder(disk: &dyn Disk, folder: &Path) -> Result<FolderSurvey, DiskError> {
     let entries = list(disk, folder)?;
     let meta = read_whole(disk, &folder.join(META), SMALL_FILE_BYTES_MAX)?;

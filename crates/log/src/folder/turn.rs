@@ -1,7 +1,7 @@
-//! Who writes a folder's checkpoints, and when.
+//! Serialises the writing of a log directory's checkpoints.
 //!
-//! What a log says of itself grows old while it waits to be written: meanwhile its start may have
-//! moved, and whoever moved it has written that. So one at a time collects and writes.
+//! Offsets collected from a log can go stale before they are written: another thread may move the log start and
+//! checkpoint it in between. So only one thread at a time collects and writes.
 
 use super::checkpoints::TOPICS;
 use super::{CLEAN_STOP, FolderError, LogFolder, PartitionCheckpoint};
@@ -11,8 +11,8 @@ use crate::journal::key_of;
 use crate::log::LogIdentity;
 use parking_lot::MutexGuard;
 
-/// The turn to write a folder's checkpoints. It is taken before the logs are asked, so nobody may take
-/// it who keeps a log from being asked.
+/// The lock for writing a log directory's checkpoints. It is taken before the offsets are collected from the logs, so
+/// never take it while holding a log's lock.
 #[derive(Debug)]
 pub struct CheckpointTurn<'a> {
     folder: &'a LogFolder,
@@ -20,9 +20,8 @@ pub struct CheckpointTurn<'a> {
 }
 
 impl CheckpointTurn<'_> {
-    /// Durably writes the three offset checkpoints: what is given replaces what was known of those
-    /// partitions, the others stay. What is given of a topic whose name another one has by now is
-    /// left out.
+    /// Durably writes the offset checkpoints. `logs` replaces the entries of those partitions, and other entries stay.
+    /// A log is skipped if another topic has taken its name.
     ///
     /// # Errors
     /// When a file cannot be written.
@@ -30,11 +29,11 @@ impl CheckpointTurn<'_> {
         self.folder.note_checkpoints(logs)
     }
 
-    /// Ends a clean stop, after every log's [`Log::close_clean`](crate::Log::close_clean): writes the
-    /// checkpoints and then the proof, durably. Logs that were opened must all be among those given.
+    /// Completes a clean shutdown after every log's [`Log::close_clean`](crate::Log::close_clean). Durably writes the
+    /// checkpoints and then the clean shutdown marker. `logs` must include every log that was opened.
     ///
     /// # Errors
-    /// When a file cannot be written: the next start takes it for a crash.
+    /// A file cannot be written. The next startup then assumes a crash.
     pub fn close_clean(
         &self,
         logs: &[(LogIdentity, PartitionCheckpoint)],
@@ -49,17 +48,17 @@ impl CheckpointTurn<'_> {
 }
 
 impl LogFolder {
-    /// Waits for the turn to write checkpoints: collect them once it is there.
+    /// Takes the lock for writing checkpoints. Collect the offsets only after this returns.
     pub fn take_checkpoint_turn(&self) -> CheckpointTurn<'_> {
         let turn = CheckpointTurn { folder: self, _held: self.checkpoint_turn.lock() };
-        // From here on only those are asked that are here.
+        // The caller now collects offsets only from partitions that are still here.
         self.state.lock().given_up.clear();
         self.journal.begin_checkpoint();
         turn
     }
 
-    /// [`CheckpointTurn::write`], for whoever has the logs for itself. To be called now and then, and
-    /// after a truncation before the log is appended to again.
+    /// [`CheckpointTurn::write`], for a caller with exclusive access to the logs. Call it periodically, and between a
+    /// truncation and the next append.
     ///
     /// # Errors
     /// When a file cannot be written.
@@ -70,10 +69,10 @@ impl LogFolder {
         self.take_checkpoint_turn().write(logs)
     }
 
-    /// [`CheckpointTurn::close_clean`], for whoever has the logs for itself.
+    /// [`CheckpointTurn::close_clean`], for a caller with exclusive access to the logs.
     ///
     /// # Errors
-    /// When a file cannot be written: the next start takes it for a crash.
+    /// A file cannot be written. The next startup then assumes a crash.
     pub fn close_clean(
         &self,
         logs: &[(LogIdentity, PartitionCheckpoint)],
@@ -82,7 +81,7 @@ impl LogFolder {
         self.take_checkpoint_turn().close_clean(logs, broker_epoch)
     }
 
-    /// Takes in what logs say of themselves, which is not old, and writes it.
+    /// Stores the logs' offsets, which must be current, and writes the checkpoint files.
     pub(super) fn note_checkpoints(
         &self,
         logs: &[(LogIdentity, PartitionCheckpoint)],
@@ -101,8 +100,8 @@ impl LogFolder {
         Ok(())
     }
 
-    /// Durably takes back what the checkpoints promise of a partition that is about to go. Its first offset stays,
-    /// because a crash may leave the partition here.
+    /// Durably resets the recovery point of a partition that is about to be removed, so that no records are expected.
+    /// Its log start offset stays, because a crash may leave the partition here.
     pub(super) fn promise_nothing_of(&self, identity: &LogIdentity) -> Result<(), DiskError> {
         let mut state = self.state.lock();
         state.give_up(identity);
@@ -113,8 +112,8 @@ impl LogFolder {
         self.write_checkpoint_files()
     }
 
-    /// Durably makes the file that names the topics of the checkpoints, where there is none. It names none
-    /// yet, because the checkpoints on disk may be about others.
+    /// Durably creates `.headwater-topics` if it is missing. It starts empty, because the checkpoints on disk may
+    /// belong to other topics.
     pub(super) fn begin_file_of_topics(&self) -> Result<(), DiskError> {
         let _one_at_a_time = self.checkpoint_files.lock();
         if self.state.lock().checkpoints.has_file_of_topics() {
@@ -124,7 +123,7 @@ impl LogFolder {
         write_whole_durably(&*self.disk, &self.path.join(TOPICS), text.as_bytes())
     }
 
-    /// Durably writes what is known by now. Who writes later knows more.
+    /// Durably writes the current entries. A later writer always has newer entries.
     pub(super) fn write_checkpoint_files(&self) -> Result<(), DiskError> {
         let _one_at_a_time = self.checkpoint_files.lock();
         let files = self.state.lock().checkpoints.to_files();
@@ -133,8 +132,8 @@ impl LogFolder {
         Ok(())
     }
 
-    /// Durably forgets what was checkpointed under the name of a partition that is not there, unless
-    /// it should be.
+    /// Durably drops the checkpoint entry of a partition without a directory, unless the entry shows durable records of
+    /// this topic id.
     pub(super) fn forget_checkpoint_of_other(
         &self,
         identity: &LogIdentity,

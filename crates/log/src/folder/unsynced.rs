@@ -1,5 +1,5 @@
-//! `.headwater-unsynced`: the ids of the topics whose committed records a crash may take from this folder, one a line.
-//! Any other line stands for all topics.
+//! `.headwater-unsynced`: the ids of the topics whose committed records this log directory may lose in a crash, one per
+//! line. Any other line means all topics.
 
 use super::LogFolder;
 use crate::disk::{Disk, DiskError, read_whole, write_whole_durably};
@@ -16,19 +16,20 @@ pub(super) fn load(disk: &dyn Disk, folder: &Path) -> Result<Option<BTreeSet<Top
     Ok(String::from_utf8_lossy(&bytes).lines().map(|line| line.parse().ok()).collect())
 }
 
-/// Durably notes that every log of a folder may lack committed records.
+/// Durably records that every log in the log directory may lack committed records.
 pub(super) fn list_all(disk: &dyn Disk, folder: &Path) -> Result<(), DiskError> {
     write_whole_durably(disk, &folder.join(FILE), b"all\n")
 }
 
 impl LogFolder {
-    /// The topics of the last [`list_unsynced`](Self::list_unsynced) before the folder was opened. `None` if any topic may
-    /// lack records, because the list or [another file](Self::damaged_files) is damaged. That lasts until the next list.
+    /// The topics of the last [`list_unsynced`](Self::list_unsynced) before the log directory was opened. `None` if any
+    /// topic may lack records, because the list or [another file](Self::damaged_files) is damaged. That state lasts
+    /// until the next list is written.
     pub fn unsynced_at_open(&self) -> Option<&BTreeSet<TopicId>> {
         self.unsynced_at_open.as_ref()
     }
 
-    /// Durably lists the topics whose records may be committed before this folder has synced them.
+    /// Durably lists the topics whose records may be committed before this log directory has synced them.
     ///
     /// # Errors
     /// The file cannot be written. After a crash it then holds the old list or the new one.

@@ -1,4 +1,4 @@
-//! Making what several logs appended durable together.
+//! Group commit: makes the appends of several logs durable together.
 
 use super::replay::{SYNCS_FEW, sync_file_system};
 use super::unsynced::{Extent, Journalable};
@@ -19,14 +19,14 @@ use std::sync::atomic::Ordering;
 /// Journaled bytes of one segment after which it is synced in the background.
 const WRITE_BACK_BYTES: u64 = 2 << 20;
 
-/// Where to make something durable.
+/// Where a commit makes data durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Choice {
-    /// Where it takes fewer syncs.
+    /// In the journal or the logs' own files, whichever takes fewer syncs.
     Cheapest,
     /// In the logs' own files.
     OwnFiles,
-    /// The same, with one sync of the file system where the files are many.
+    /// In the logs' own files, with one file system sync if there are many.
     FileSystem,
 }
 
@@ -38,7 +38,7 @@ pub struct Commit {
     choice: Choice,
 }
 
-/// Syncing what a file of the journal vouches for that is not being written, or the files of one busy log.
+/// A background sync of the files that the inactive journal file covers, or of one busy log's files.
 #[derive(Clone, Debug)]
 pub struct Reclaim {
     journal: Arc<Journal>,
@@ -49,7 +49,7 @@ pub struct Reclaim {
 #[derive(Clone, Debug)]
 enum Part {
     All,
-    /// Those that are due: see [`pacing`](super::pacing).
+    /// The files that are due, see [`pacing`](super::pacing).
     Step,
     BusyLog(Vec<Arc<dyn DiskFile>>),
 }
@@ -63,10 +63,10 @@ impl Reclaim {
         Self { journal: Arc::clone(journal), part: Part::Step }
     }
 
-    /// Does it, on this thread.
+    /// Runs the syncs on the calling thread.
     ///
     /// # Errors
-    /// When a sync fails; the journal takes nothing more then.
+    /// A sync failed. The journal then rejects all further writes.
     pub(crate) fn run(&self) -> Result<(), DiskError> {
         let files = match &self.part {
             Part::All => return self.journal.reclaim(),
@@ -90,13 +90,12 @@ impl Commit {
         Self { journal: Arc::clone(journal), plans: vec![plan], choice: Choice::OwnFiles }
     }
 
-    /// Makes plans durable in their logs' own files, so that the journal need not vouch for them any
-    /// more.
+    /// Makes plans durable in their logs' own files, so that they no longer depend on the journal.
     pub(crate) fn closing(journal: &Arc<Journal>, plans: Vec<SyncPlan>) -> Self {
         Self { journal: Arc::clone(journal), plans, choice: Choice::FileSystem }
     }
 
-    /// Does it, on this thread.
+    /// Runs the commit on the calling thread.
     ///
     /// # Errors
     /// When anything could not be made durable: none of the plans has succeeded then.
@@ -107,11 +106,11 @@ impl Commit {
 
     fn run_once(&self) -> Result<(), DiskError> {
         let (journaled, own) = self.divide();
-        // A sync of journaled frames covers the notes in front of them.
+        // If journaled frames follow, their sync also covers the `Known` frames written here.
         let is_last = journaled.is_empty();
         self.sync_own(&own, if is_last { proof_for(&own) } else { Sync::Later })?;
         match self.write_journal(&journaled) {
-            // The logs' own files have their room already.
+            // The disk is too full for the journal, so sync the logs' own files, whose space is already allocated.
             Err(error) if error.lacks_only_room() => {
                 self.sync_own(&journaled, proof_for(&self.plans))
             }
@@ -137,7 +136,7 @@ impl Commit {
         })
     }
 
-    /// Syncs logs in their own files, with whatever else of them the journal still vouches for.
+    /// Syncs the logs' own files, including those that only the journal has covered so far.
     fn sync_own(&self, plans: &[&SyncPlan], note: Sync) -> Result<(), DiskError> {
         if plans.is_empty() {
             return Ok(());
@@ -179,7 +178,7 @@ impl Commit {
         self.note_known(plans, note)
     }
 
-    /// Notes how far logs are durable now. If a crash takes the note, the recovery reads more of the log.
+    /// Records the logs' durable ends in the journal. If a crash loses these frames, recovery reads more of each log.
     fn note_known(&self, plans: &[&SyncPlan], sync: Sync) -> Result<(), DiskError> {
         let mut writer = self.journal.writer.lock();
         let mut entries = Vec::new();
@@ -217,11 +216,11 @@ impl Commit {
         for plan in plans {
             let of = plan.journalable.as_deref();
             let Some((of, extents)) = of.and_then(|of| Some((of, of.extents.as_ref()?))) else {
-                // It would count as durable.
+                // Fail rather than skip the plan, because it would then count as durable.
                 let cause = io::Error::other("a log has kept nothing for the journal");
                 return Err(DiskError::new("commit", &self.journal.folder, cause));
             };
-            // What was cut off meanwhile must not come behind the note of that.
+            // Skip a log that was truncated meanwhile, because the removed data must not follow its `Truncated` frame.
             if !self.is_current(of, plan.truncations) {
                 continue;
             }
@@ -231,7 +230,8 @@ impl Commit {
                 vouch = Vouch::default();
             }
             if extents.is_empty() {
-                // Only names and small files: known to be durable so far, now here.
+                // Only directory entries and small files have changed, so just record the durable end and let the
+                // journal cover them.
                 let fact = Fact::Known { end: plan.end, recovery_point: EndOffset(0) };
                 entries
                     .push((Entry { identity: &of.identity, fact, data: &[] as &[Bytes] }, vouch));
@@ -264,7 +264,7 @@ impl Commit {
         }
     }
 
-    /// Whether a log is still what it was when its sync was begun.
+    /// Whether a log has been neither truncated nor removed since its sync began.
     fn is_current(&self, of: &Journalable, truncations: u64) -> bool {
         let key = key_of(&of.identity);
         of.truncations.load(Ordering::SeqCst) == truncations
@@ -272,7 +272,7 @@ impl Commit {
     }
 }
 
-/// When the journal must sync its note of plans that were synced in their own files.
+/// When the journal must sync the `Known` frames of plans that were synced in their own files.
 fn proof_for(plans: &[impl Borrow<SyncPlan>]) -> Sync {
     let mut logs = plans.iter().filter_map(|plan| plan.borrow().journalable.as_deref());
     if logs.any(|log| log.needs_proof) { Sync::Now } else { Sync::Later }

@@ -1,4 +1,4 @@
-//! The format of a journal file: a header, then frames until something is no frame.
+//! The format of a journal file: a header, then frames up to the first invalid bytes.
 //!
 //! ```text
 //! header   8 bytes "HWJRNL01", generation (u64), seed (u64), CRC-32 of all three (u32)
@@ -7,12 +7,12 @@
 //!          data
 //! ```
 //!
-//! Numbers are big-endian. A frame's checksum starts from its file's seed, another one at every use,
-//! so that what an earlier use of the file left behind is never taken for a frame of this one.
+//! Numbers are big-endian. A frame's checksum starts from its file's seed, which changes at every reuse, so that stale
+//! frames from an earlier use are never valid.
 //!
-//! The first write after a sync begins with a *mark*. So bytes that are no frame are damaged if a mark follows them, and
-//! torn otherwise. A mark is a frame of kind 2 without a topic, and its third number is its own position. It has no kind of its
-//! own, because an earlier release would stop reading there.
+//! The first write after a sync begins with a *mark*. So invalid bytes are damage if a mark follows them, and a torn
+//! write otherwise. A mark is a frame of kind 2 without a topic, and its third number is its own position. It has no
+//! kind of its own, because an earlier release would stop reading there.
 
 use crate::disk::{DiskError, DiskFile};
 use crate::log::LogIdentity;
@@ -30,7 +30,7 @@ const PREFIX_BYTES: usize = 8;
 const FIXED_BYTES: usize = 1 + 4 + 16 + 2 + 3 * 8;
 /// Longest topic name.
 const NAME_BYTES_MAX: usize = 249;
-/// Largest frame that is read: the largest set that is journaled, and its description.
+/// The largest valid frame: the largest journaled append plus the frame's fields.
 const FRAME_BYTES_MAX: usize = super::JOURNALED_BYTES_MAX + FIXED_BYTES + NAME_BYTES_MAX;
 /// Bytes of a mark.
 pub(super) const MARK_BYTES: usize = PREFIX_BYTES + FIXED_BYTES;
@@ -38,27 +38,25 @@ pub(super) const MARK_BYTES: usize = PREFIX_BYTES + FIXED_BYTES;
 const MARK_START: [u8; 4] = (FIXED_BYTES as u32).to_be_bytes();
 /// The kind of [`Fact::Known`], and of a mark.
 const KNOWN: u8 = 2;
-/// Read at once, unless a frame is larger.
+/// The size of one read, unless a frame is larger.
 const WINDOW_BYTES: usize = 128 * 1024;
 
-/// What a frame says about a partition.
+/// The partition event that a frame records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fact {
-    /// The frame's data stand in the segment with this base, at this position, and end at this
-    /// offset.
+    /// The frame's data belongs at `position` in the segment `base`, and ends at the offset `end`.
     Appended { base: i64, position: u64, end: EndOffset },
-    /// Everything before `end` is on stable storage, in the log's own files or in frames before
-    /// this one; everything before the recovery point is, in its own files.
+    /// Everything before `end` is durable, in the log's own files or in earlier frames. Everything before
+    /// `recovery_point` is durable in the log's own files.
     Known { end: EndOffset, recovery_point: EndOffset },
-    /// What stands in the segment with this base from this position on is gone, and all segments
-    /// behind it: the log ends at `end`.
+    /// The segment `base` was truncated at `position`, and all later segments were removed. The log ends at `end`.
     Truncated { base: i64, position: u64, end: EndOffset },
     /// Segments with a smaller base are gone.
     Starts { base: i64 },
     /// The partition is gone.
     Forgotten,
-    /// Segments with bases from `base` on and before `end` are in their own files: what frames before
-    /// this one hold of them is not to be written again.
+    /// The segments with base offsets in `base..end` are durable in their own files. Earlier frames for them must not
+    /// be replayed.
     Settled { base: i64, end: i64 },
 }
 
@@ -113,7 +111,7 @@ pub(super) fn has_damaged_header(file: &dyn DiskFile) -> Result<bool, DiskError>
     Ok(!matches!(bytes, [0, ..] | [.., 0]))
 }
 
-/// The mark that may stand at a position.
+/// The bytes of a valid mark at `position`.
 pub(super) fn mark(seed: u64, position: u64) -> Vec<u8> {
     let nothing =
         LogIdentity { topic: String::new(), topic_id: Uuid::ZERO, partition: PartitionIndex(-1) };
@@ -173,7 +171,7 @@ fn begin_checksum(seed: u64) -> Hasher {
 pub(super) struct Frame {
     pub identity: LogIdentity,
     pub fact: Fact,
-    /// Where its data stand in the journal file.
+    /// The position of its data in the journal file.
     pub data_at: u64,
     pub data_bytes: usize,
 }
@@ -185,7 +183,7 @@ pub(super) struct Frames<'a> {
     pub seed: u64,
     /// Where the next frame would begin.
     pub position: u64,
-    /// Whether it has passed over damage.
+    /// Whether the reader has skipped damaged bytes.
     pub is_damaged: bool,
     window: Vec<u8>,
     window_at: u64,
@@ -208,7 +206,7 @@ impl<'a> Frames<'a> {
         }))
     }
 
-    /// The next frame about a partition; `None` at the end. Behind damage it goes on at the next mark.
+    /// The next frame about a partition; `None` at the end. After damage, it continues at the next mark.
     pub fn next(&mut self) -> Result<Option<Frame>, DiskError> {
         let mut retried = None;
         loop {
@@ -217,7 +215,8 @@ impl<'a> Frames<'a> {
                 Some(frame) => return Ok(Some(frame)),
                 None => {
                     let Some(mark) = self.find_mark()? else { return Ok(None) };
-                    // A tool may read beside a broker, which has written both the frame and the mark meanwhile.
+                    // Read again before reporting damage, because a running broker may have written both the frame and
+                    // the mark while a tool was reading.
                     self.window.clear();
                     if retried.replace(self.position) == Some(self.position) {
                         (self.position, self.is_damaged) = (mark + MARK_BYTES as u64, true);
@@ -263,17 +262,17 @@ impl<'a> Frames<'a> {
         Ok(Some(frame))
     }
 
-    /// Bytes of the file; `None` where it ends before.
+    /// `wanted` bytes at `at`; `None` if the file is too short.
     fn bytes(&mut self, at: u64, wanted: usize) -> Result<Option<&[u8]>, DiskError> {
         Ok(self.window_from(at, wanted)?.get(..wanted))
     }
 
-    /// At least so many bytes of the file, unless it ends before.
+    /// At least `wanted` bytes at `at`, unless the file is too short.
     fn window_from(&mut self, at: u64, wanted: usize) -> Result<&[u8], DiskError> {
         let skip = |window_at| usize::try_from(at - window_at).unwrap_or(usize::MAX);
         let end = self.window_at.saturating_add(self.window.len() as u64);
         if at < self.window_at || at.saturating_add(wanted as u64) > end {
-            // Zeros that nobody writes: the file is mostly shorter.
+            // Allocate a fresh zeroed buffer, which writes no memory. The file is usually shorter than the window.
             self.window = vec![0; WINDOW_BYTES.max(wanted)];
             let read = self.file.read_at(&mut self.window, at)?;
             self.window.truncate(read);
@@ -283,7 +282,7 @@ impl<'a> Frames<'a> {
     }
 }
 
-/// The length of a frame's checksummed part, where it can be one.
+/// The length of a frame's checksummed part, if it is in the valid range.
 fn length_of(prefix: &[u8]) -> Option<usize> {
     let length = usize::try_from(u32::from_be_bytes(*prefix.first_chunk()?)).ok()?;
     (FIXED_BYTES..=FRAME_BYTES_MAX).contains(&length).then_some(length)

@@ -1,4 +1,4 @@
-//! The journal's two files: whatever is kept for one is kept for the other, so that none can be missing.
+//! The journal's two files, and a pair type that guarantees a value for each.
 
 /// One of the two files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -18,8 +18,8 @@ impl Half {
         }
     }
 
-    /// A plain file's name: a folder that is none of a partition would stop Apache Kafka from opening
-    /// the log folder.
+    /// The journal uses plain files, because a non-partition subdirectory would stop Apache Kafka from opening the log
+    /// directory.
     pub fn file_name(self) -> &'static str {
         match self {
             Self::First => ".headwater-journal-0",
@@ -28,7 +28,7 @@ impl Half {
     }
 }
 
-/// Something for each of the two files.
+/// One value for each of the two files.
 #[derive(Debug, Default)]
 pub(super) struct Halves<T> {
     first: T,

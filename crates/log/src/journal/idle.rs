@@ -1,16 +1,16 @@
 //! Closes the files of logs that have gone idle.
 //!
-//! The journal keeps a handle of each file that it vouches for, until it needs its room again. On a quiet broker that may
+//! The journal keeps a handle to each file that it covers, until it reuses the journal file. On a quiet broker that may
 //! take weeks.
 
 use super::{FILES_FEW, Half, Journal, sync_file_system};
 use crate::disk::DiskError;
 
 impl Journal {
-    /// If many files were not written since the last call, syncs all in their own places and closes them.
+    /// If many covered files were not written since the last call, syncs and closes all covered files.
     ///
     /// # Errors
-    /// When a sync fails, which is final for the folder.
+    /// A sync failed, which takes the log directory offline.
     pub fn release_idle_files(&self) -> Result<(), DiskError> {
         let mut books = self.books.lock();
         let latest = books.additions;

@@ -1,18 +1,16 @@
-//! A log folder's journal: one sync makes small appends to many logs durable at once, and it changes no metadata.
+//! A log directory's journal. One sync makes small appends to many logs durable, without changing file system metadata.
 //!
-//! A set of batches is written to its segment, buffered, and for the sync a second time to the
-//! journal, with where it stands in its segment. Then only the journal is synced. What the segments
-//! and their names lack of it is written anew from the journal after a crash ([`replay`]). Sets too
-//! large to be worth writing twice are synced in their own files, and the journal only notes how
-//! far ([`Fact::Known`]).
+//! An append is first written to its segment through the page cache. A commit writes it again to the journal, with its
+//! segment position, and syncs only the journal. After a crash, [`replay`] restores the missing segment data and
+//! directory entries. Appends too large to be worth writing twice are synced in their own files, and the journal
+//! records only the durable end ([`Fact::Known`]).
 //!
-//! There are two files, used in turn. When one is full the other is begun anew, which needs that
-//! all it vouched for was synced in its own files meanwhile: background tasks do that
-//! ([`reclaim`], [`pacing`]), so that nobody waits for it in the ordinary case. A file begins with what is known of
-//! every log whose checkpointed recovery point is behind that.
+//! Two files are used in turn. When one is full, the other is reused, which requires that all files it covers have been
+//! synced. Background tasks do that ([`reclaim`], [`pacing`]), so that commits normally do not wait. Each file starts
+//! with the known offsets of every log whose checkpointed recovery point lags behind them.
 //!
-//! Whatever makes a frame that was written before untrue is written to the journal, durably, before
-//! it is done: a truncation, the removal of a segment, the deletion of a partition.
+//! Any change that invalidates an earlier frame is durably journaled before it is made: a truncation, the removal of a
+//! segment, or the deletion of a partition.
 //!
 //! Start reading at [`commit::Commit::run`].
 
@@ -47,116 +45,117 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// What an unsynced set of one log may hold to be journaled: writing more twice costs more than a
-/// sync of its own.
+/// The most unsynced bytes of one log that are journaled. Beyond this, writing twice costs more than syncing the log's
+/// own file.
 pub(crate) const JOURNALED_BYTES_MAX: usize = 256 * 1024;
-/// The same where the log's own file would take only one sync too. That file grows, so its sync also writes metadata.
+/// The lower limit that applies when syncing the log's own file would also take only one sync. That file grows, so its
+/// sync also writes metadata.
 const JOURNALED_ALONE_BYTES_MAX: usize = 128 * 1024;
-/// So many such sets must fit into a file, because each change of the file costs syncs.
+/// At least this many such appends must fit into a journal file, because each switch between the files costs syncs.
 const JOURNALED_ALONE_SETS_MIN: usize = 128;
-/// Bytes of a file: see [`FolderOptions`](crate::FolderOptions).
+/// The default size of a journal file, see [`FolderOptions`](crate::FolderOptions).
 pub(crate) const FILE_BYTES_DEFAULT: u64 = 32 << 20;
-/// A file takes at least one journaled set.
+/// The minimum file size, so that a file holds at least one journaled append.
 const FILE_BYTES_MIN: u64 = 16 * 1024;
-/// Files that one journal file vouches for before the other is begun where handles are scarce: each
-/// keeps one.
+/// If file handles are scarce, the journal switches files once the current one covers more files than this, because
+/// each keeps a handle open.
 const FILES_FEW: usize = 256;
-/// Memory that sets waiting for their sync may hold in all logs of a folder.
+/// The memory limit for appends that await their sync, across all logs of a log directory.
 pub(super) const RETAINED_BYTES_MAX: usize = 64 << 20;
 
-/// Deleted partitions that are remembered.
+/// The most deleted partitions that the journal remembers.
 const FORGOTTEN_MAX: usize = 64 * 1024;
 
-/// Names a partition whatever its topic is called.
+/// Identifies a partition by topic id and index.
 pub(crate) type Key = (TopicId, PartitionIndex);
 
 pub(crate) fn key_of(identity: &LogIdentity) -> Key {
     (identity.topic_id, identity.partition)
 }
 
-/// What is known of a log besides its checkpoint.
+/// The offsets that the journal knows for a log, in addition to its checkpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Known {
     pub identity: Arc<LogIdentity>,
     /// Everything before it is on stable storage; `>= recovery_point`.
     pub end: EndOffset,
-    /// Everything before it is, in the log's own files.
+    /// Everything before it is durable in the log's own files.
     pub recovery_point: EndOffset,
-    /// The log was truncated: a recovery point from elsewhere may be too high.
+    /// The log was truncated, so its checkpointed recovery point may be too high.
     pub truncated: bool,
-    /// Segments before it were removed, though their names may be back.
+    /// Segments before it were removed, although a crash may bring their files back.
     pub start: i64,
 }
 
-/// The journal of a folder.
+/// The journal of a log directory.
 #[derive(Debug)]
 pub(crate) struct Journal {
     disk: Arc<dyn Disk>,
     folder: PathBuf,
     file_bytes: u64,
-    /// Other at every start, so that no two uses of a file have one seed.
+    /// Differs at every startup, so that no two uses of a file share a seed.
     salt: u64,
     /// Held while frames are written and synced.
     writer: Mutex<Writer>,
     /// Never held over I/O.
     books: Mutex<Books>,
-    /// One at a time syncs what a file vouches for.
+    /// Lets only one thread at a time sync the files that a journal file covers.
     reclaiming: Mutex<()>,
     /// Whether a task syncs the files of a busy log.
     is_writing_back: AtomicBool,
     /// Bytes that wait for a sync in all logs.
     retained_bytes: Arc<AtomicUsize>,
-    /// Why nothing is taken any more.
+    /// The error after which the journal rejects all writes.
     failure: OnceLock<DiskError>,
 }
 
-/// Where frames go.
+/// The write state of the journal files.
 #[derive(Debug, Default)]
 struct Writer {
     /// Opened when first needed.
     files: Halves<Option<Arc<dyn DiskFile>>>,
     current: Half,
-    /// Of the current file; 0: none was begun.
+    /// The current file's generation; 0 if no file has been started.
     generation: u64,
-    /// Of the current file's checksums.
+    /// The seed of the current file's checksums.
     seed: u64,
     /// Where the next frame goes.
     position: u64,
     /// The most that the current file may grow to.
     bytes_max: u64,
     reserved: u64,
-    /// Up to here the current file was given zeros, where it was shorter.
+    /// The current file has been extended with zeros up to this position.
     zeroed: u64,
     /// Whether the last write was synced. The next one then begins with a mark.
     is_synced: bool,
     blocks: BlockAppender,
 }
 
-/// What the files vouch for.
+/// Tracks which logs and files each journal file covers.
 #[derive(Debug, Default)]
 struct Books {
     vouched: Halves<Vouched>,
     known: BTreeMap<Key, Known>,
-    /// Logs that were cut since the last checkpoint began.
+    /// Logs that were truncated since the last checkpoint began.
     cut: BTreeSet<Key>,
     /// Counts additions to `vouched`.
     additions: u64,
-    /// That count at the last look for idle files.
+    /// The value of `additions` at the last check for idle files.
     additions_reviewed: u64,
     /// Which of the two is being written.
     current: Half,
-    /// Partitions that are gone: a commit that was under way says nothing of them any more.
+    /// Removed partitions. A commit in flight must not write frames for them.
     forgotten: BTreeSet<Key>,
     pacing: Pacing,
 }
 
-/// What must be synced before a journal file is begun anew, with the addition that last asked for
-/// it.
+/// The files and directories to sync before a journal file is reused, each with the value of `additions` when it was
+/// last added.
 #[derive(Debug, Default)]
 struct Vouched {
     files: BTreeMap<PathBuf, (u64, Arc<dyn DiskFile>)>,
     folders: BTreeMap<PathBuf, u64>,
-    /// Segments of which frames hold data.
+    /// The segments whose data the frames hold.
     segments: BTreeSet<(Key, i64)>,
     /// Logs that frames are about.
     mentioned: BTreeSet<Key>,
@@ -168,23 +167,23 @@ impl Vouched {
     }
 }
 
-/// Something to be written as a frame.
+/// The content of one frame to write.
 pub(crate) struct Entry<'a> {
     pub identity: &'a Arc<LogIdentity>,
     pub fact: Fact,
     pub data: &'a [Bytes],
 }
 
-/// Files and folders that the journal vouches for.
+/// Files and directories that the journal covers and that still need their own sync.
 #[derive(Debug, Default)]
 struct Pending {
     files: Vec<Arc<dyn DiskFile>>,
     folders: Vec<PathBuf>,
-    /// The last addition that was seen.
+    /// The value of `additions` when these lists were collected.
     latest: u64,
 }
 
-/// What to do for an entry's log before its file is begun anew.
+/// The files and directories of an entry's log that must be synced before the journal file is reused.
 #[derive(Clone, Copy, Default)]
 struct Vouch<'a> {
     files: &'a [Arc<dyn DiskFile>],
@@ -207,7 +206,7 @@ impl Journal {
         }
     }
 
-    /// What is known of a log besides its checkpoint.
+    /// The offsets that the journal knows for a log, in addition to its checkpoint.
     pub fn known(&self, key: Key) -> Option<Known> {
         self.books.lock().known.get(&key).cloned()
     }
@@ -217,8 +216,8 @@ impl Journal {
         self.books.lock().cut.clear();
     }
 
-    /// A recovery point was checkpointed: what is known beyond it is still kept. The recovery point of a log that
-    /// was cut meanwhile may be from before the cut, so all that is known of that log is kept.
+    /// Drops a log's known offsets if its checkpointed recovery point has reached them. They are always kept for a log
+    /// that was truncated meanwhile, because the recovery point may predate the truncation.
     pub fn checkpointed(&self, key: Key, recovery_point: EndOffset) {
         let mut books = self.books.lock();
         if books.cut.contains(&key) {
@@ -232,26 +231,27 @@ impl Journal {
         }
     }
 
-    /// Counts what waits for a sync.
+    /// The counter of bytes that await a sync.
     pub fn retained_bytes(&self) -> &Arc<AtomicUsize> {
         &self.retained_bytes
     }
 
-    /// Logs are about to be cut: each fact is a [`Fact::Truncated`]. Their `truncations` were counted up before.
+    /// Durably records truncations before they happen. Each event is a [`Fact::Truncated`]. The caller has already
+    /// incremented the logs' `truncations`.
     ///
     /// # Errors
-    /// When it cannot be noted: the logs must not be cut then.
+    /// The journal write failed. The logs must then not be truncated.
     pub fn truncate(self: &Arc<Self>, cuts: &[(&Arc<LogIdentity>, Fact)]) -> Result<(), DiskError> {
         self.books.lock().cut.extend(cuts.iter().map(|(identity, _)| key_of(identity)));
-        // Also where there is nothing else of it: a log that ends before its checkpointed recovery
-        // point is taken for damaged.
+        // Record it even for a log without other frames, because a log that ends before its checkpointed recovery point
+        // would count as damaged.
         self.note_all(cuts)
     }
 
-    /// Segments before `base` are removed: to be told before they are.
+    /// Records the removal of the segments before `base`. Call it before removing them.
     ///
     /// # Errors
-    /// When it cannot be noted: they must not be removed then.
+    /// The journal write failed. The segments must then not be removed.
     pub fn remove_before(
         self: &Arc<Self>,
         identity: &Arc<LogIdentity>,
@@ -266,11 +266,10 @@ impl Journal {
         Ok(())
     }
 
-    /// Makes durable in its own place what the journal holds of closed segments. Returns whether there
-    /// was any.
+    /// Syncs a log's own files if the journal holds data of these closed segments. Returns whether it does.
     ///
     /// # Errors
-    /// When a sync fails, which is final for the folder.
+    /// A sync failed, which takes the log directory offline.
     pub fn settle_segments(
         &self,
         identity: &LogIdentity,
@@ -287,11 +286,11 @@ impl Journal {
         Ok(any)
     }
 
-    /// Closed segments get other content: to be told before they do. What the journal holds of them
-    /// must not be written there.
+    /// Records that closed segments are being replaced, so that a replay does not write old data into them. Call it
+    /// before replacing them.
     ///
     /// # Errors
-    /// When it cannot be noted: they must stay as they are then.
+    /// The journal write failed. The segments must then stay unchanged.
     pub fn replace_segments(
         self: &Arc<Self>,
         identity: &Arc<LogIdentity>,
@@ -304,15 +303,15 @@ impl Journal {
         Ok(())
     }
 
-    /// A partition's folder is taken away: to be told before it is.
+    /// Records the removal of a partition directory. Call it before the removal.
     ///
     /// # Errors
-    /// When it cannot be noted: the folder must stay then.
+    /// The journal write failed. The directory must then stay.
     pub fn forget(self: &Arc<Self>, identity: &LogIdentity) -> Result<(), DiskError> {
         let key = key_of(identity);
         {
             let mut books = self.books.lock();
-            // It matters while a commit is under way, which so many deletions outlast.
+            // An entry matters only while a commit is in flight, and no commit lasts for this many deletions.
             while books.forgotten.len() >= FORGOTTEN_MAX {
                 books.forgotten.pop_first();
             }
@@ -322,7 +321,7 @@ impl Journal {
             let noted = self.note(&Arc::new(identity.clone()), Fact::Forgotten);
             noted.inspect_err(|_| self.remember(identity))?;
         }
-        // Their handles would keep the space of files that are removed.
+        // Drop the file handles, because they would keep the removed files' space allocated.
         let folder = self.folder.join(identity.folder_name());
         for vouched in self.books.lock().vouched.iter_mut() {
             vouched.files.retain(|path, _| !path.starts_with(&folder));
@@ -347,15 +346,15 @@ impl Journal {
         }
     }
 
-    /// A partition is here (again): a replica may have been moved away and back, or has stayed.
+    /// Undoes `forget`, because the replica has moved back here or was not removed after all.
     pub fn remember(&self, identity: &LogIdentity) {
         self.books.lock().forgotten.remove(&key_of(identity));
     }
 
-    /// Makes durable in its own place what the journal vouches for of a log's folder.
+    /// Syncs the files in a partition directory that so far only the journal covers.
     ///
     /// # Errors
-    /// When a sync fails, which is final for the folder.
+    /// A sync failed, which takes the log directory offline.
     pub fn settle(&self, folder: &Path) -> Result<(), DiskError> {
         let pending = self.vouched_within(folder);
         self.sync(pending.files.clone(), &pending.folders)?;
@@ -367,7 +366,8 @@ impl Journal {
         self.books.lock().vouched.iter().any(|vouched| vouched.mentioned.contains(&key))
     }
 
-    /// What is still to be synced of a log's folder: its names may be in the journal only.
+    /// The files and directories of a log that still need a sync. Even its directory entries may be durable only
+    /// through the journal.
     fn vouched_within(&self, folder: &Path) -> Pending {
         let books = self.books.lock();
         let mut pending = Pending { latest: books.additions, ..Pending::default() };
@@ -382,12 +382,12 @@ impl Journal {
         pending
     }
 
-    /// Files and folders were synced after [`vouched_within`](Self::vouched_within).
+    /// Records that the files and directories from [`vouched_within`](Self::vouched_within) were synced.
     fn note_synced(&self, pending: &Pending) {
         let mut books = self.books.lock();
         for vouched in books.vouched.iter_mut() {
             for file in &pending.files {
-                // The other half may hold a newer file of the same name.
+                // The other journal file may cover a newer file with the same name.
                 let known = vouched.files.get(file.path());
                 if known.is_some_and(|(at, one)| *at <= pending.latest && Arc::ptr_eq(one, file)) {
                     vouched.files.remove(file.path());
@@ -415,8 +415,8 @@ impl Journal {
         Ok(())
     }
 
-    /// A sync in the folder has failed: nothing more is taken. What a file vouches for must not be
-    /// believed to be synced by a second try.
+    /// Rejects all further writes if a sync in the log directory has failed, because a retried sync could report
+    /// success for lost data.
     pub fn fail(&self, error: &DiskError) {
         if error.is_of_sync() {
             self.failure.get_or_init(|| error.clone());
@@ -434,8 +434,7 @@ impl Journal {
         synced.inspect_err(|error| self.fail(error))
     }
 
-    /// The whole file system was synced after the `latest` addition: neither file vouches any more for what it
-    /// vouched for then.
+    /// Records a sync of the whole file system, which covered all additions up to `latest`.
     fn note_all_synced(&self, latest: u64) {
         for vouched in self.books.lock().vouched.iter_mut() {
             vouched.files.retain(|_, (asked, _)| *asked > latest);
@@ -443,8 +442,8 @@ impl Journal {
         }
     }
 
-    /// Writes frames. Whoever calls it holds the writer, so that frames stand in the order in which
-    /// what they say became true. Returns whether a file was begun for them.
+    /// Writes frames, and returns whether that started a new file. The caller holds the writer lock, so that frames are
+    /// in the order of their events.
     fn write(
         &self,
         writer: &mut Writer,
@@ -469,7 +468,7 @@ impl Journal {
             Ok(began)
         });
         if let Err(error) = &result {
-            // Where only space is missing nothing is lost: what was written is written over.
+            // A lack of space loses nothing, because the next write overwrites the partial one.
             if !error.lacks_only_room() {
                 self.failure.get_or_init(|| error.clone());
             } else if entries.len() == 1 {
@@ -481,8 +480,7 @@ impl Journal {
         result
     }
 
-    /// Makes sure that `bytes` fit into the current file, beginning the other one if they do not.
-    /// Returns whether one was begun.
+    /// Ensures that `bytes` fit into the current file, or switches to the other file. Returns whether it switched.
     fn make_room(&self, writer: &mut Writer, bytes: u64) -> Result<bool, DiskError> {
         let mut books = self.books.lock();
         books.pacing.note_write(writer.position);
@@ -491,7 +489,7 @@ impl Journal {
         drop(books);
         let fits = writer.position.saturating_add(bytes) <= bytes_max.max(self.file_bytes)
             && !buggify::fires("journal: a file is full");
-        // What is larger than a file has one for itself.
+        // An empty file accepts even a write that exceeds the file size.
         let empty = writer.position <= HEADER_BYTES as u64;
         let too_many_files = files_count > FILES_FEW && self.disk.handles_are_scarce();
         if writer.generation > 0 && (fits || empty) && !too_many_files {
@@ -501,7 +499,7 @@ impl Journal {
         Ok(true)
     }
 
-    /// Turns to the other file.
+    /// Switches to the other file.
     fn begin_file(&self, writer: &mut Writer) -> Result<(), DiskError> {
         let next = if writer.generation == 0 { writer.current } else { writer.current.other() };
         let is_synced = self.books.lock().vouched.of(next).is_synced();
@@ -530,8 +528,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Takes a file's old header away before anything is written over its frames: a part of them
-    /// alone may not be true any more. What is known stands in the other file then.
+    /// Durably clears a file's header before its frames are overwritten, because replaying only some of them could be
+    /// wrong. By then the other file holds the known offsets.
     fn invalidate(&self, writer: &Writer, next: Half) -> Result<(), DiskError> {
         let old = self.open_one(writer, next)?;
         if old.length()? == 0 {
@@ -554,7 +552,7 @@ impl Journal {
         Ok(())
     }
 
-    /// A file that was opened before. What would be written to none would count as durable.
+    /// Returns a file that is already open. A missing one is an error, because skipped writes would count as durable.
     fn open_one(&self, writer: &Writer, half: Half) -> Result<Arc<dyn DiskFile>, DiskError> {
         writer.files.of(half).clone().ok_or_else(|| {
             let path = self.folder.join(half.file_name());
@@ -562,7 +560,7 @@ impl Journal {
         })
     }
 
-    /// Notes what the frames will vouch for, before they do.
+    /// Registers the files that the frames will cover, before the frames are written.
     fn enter(&self, entries: &[(Entry<'_>, Vouch<'_>)]) {
         let mut books = self.books.lock();
         books.additions += 1;
@@ -586,7 +584,7 @@ impl Journal {
         }
     }
 
-    /// Takes over what frames say, once they are written.
+    /// Applies written frames to the known offsets.
     fn learn(&self, entries: &[(Entry<'_>, Vouch<'_>)]) {
         let mut books = self.books.lock();
         for (entry, _) in entries {
@@ -594,7 +592,7 @@ impl Journal {
         }
     }
 
-    /// What a file begins with: its header and what is known of all logs.
+    /// The first bytes of a file: its header and the known offsets of all logs.
     fn opening(&self, writer: &Writer) -> Vec<u8> {
         let seed = writer.seed;
         let mut out = header(writer.generation, seed);
@@ -622,11 +620,11 @@ impl Journal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sync {
     Now,
-    /// They only save work after a crash: they go with the next sync.
+    /// The frames only save recovery work, so they can wait for the next sync.
     Later,
 }
 
-/// Syncs the entries of folders; one that is gone was taken away together with what was in it.
+/// Syncs directories. Skips a missing one, because it was removed together with its content.
 fn sync_folders(disk: &dyn Disk, folders: &[PathBuf]) -> Result<(), DiskError> {
     for folder in folders {
         match disk.run(&DiskTask::SyncFolder(folder.clone())) {
@@ -637,7 +635,7 @@ fn sync_folders(disk: &dyn Disk, folders: &[PathBuf]) -> Result<(), DiskError> {
     Ok(())
 }
 
-/// Brings what is known of a log up to a fact.
+/// Applies an event to a log's known offsets.
 fn note_known(known: &mut BTreeMap<Key, Known>, identity: &Arc<LogIdentity>, fact: Fact) {
     let key = key_of(identity);
     let entry = || Known {
@@ -675,7 +673,7 @@ fn note_known(known: &mut BTreeMap<Key, Known>, identity: &Arc<LogIdentity>, fac
     }
 }
 
-/// Gives room back when it is dropped.
+/// A reservation of memory for unsynced appends, released on drop.
 #[derive(Debug)]
 pub(crate) struct Retained {
     bytes: usize,

@@ -1,14 +1,14 @@
 //! Spreads the syncs that free one file of the journal over the commits to the other.
 //!
-//! A file may stand for thousands of segments. If they are all synced at once, commits wait behind them, and under a high
-//! load the next file is full before they end. So they are synced one by one between commits, and the current file grows
-//! meanwhile. A longer file also lets each sync of a segment cover more records.
+//! A journal file may cover thousands of segments. If they are all synced at once, commits wait behind them, and under
+//! a high load the next file is full before they finish. So they are synced one by one between commits, and the current
+//! file grows meanwhile. A longer file also lets each sync of a segment cover more records.
 
-/// A file may grow to so many times its usual size.
+/// A file may grow to this multiple of its usual size.
 const GROWTH_MAX: u64 = 8;
-/// A file may grow by its usual size for every so many syncs. Fewer syncs are not spread.
+/// A file's size limit grows by its usual size for each group of this many pending syncs. Fewer syncs are not spread.
 const SYNCS_PER_GROWTH: u64 = 128;
-/// While there is room, one sync follows so many writes.
+/// While there is room, one sync runs after this many writes.
 const WRITES_PER_SYNC: u32 = 4;
 
 /// The progress of the current file, and of the syncs for the other one.
@@ -19,13 +19,13 @@ pub(super) struct Pacing {
     /// The bytes that the current file may have while syncs are left.
     bytes_max: u64,
     position: u64,
-    /// Since the last task began.
+    /// The number of writes since the last task began.
     writes: u32,
     has_task: bool,
 }
 
 impl Pacing {
-    /// A file of usually `file_bytes` is begun, and the other one needs so many syncs.
+    /// Starts pacing for a new file with the usual size `file_bytes`, while the other file needs `syncs` syncs.
     pub fn begin_file(&mut self, file_bytes: u64, syncs: usize) {
         let syncs = if syncs as u64 > SYNCS_PER_GROWTH { syncs as u64 } else { 0 };
         let parts = syncs.clamp(SYNCS_PER_GROWTH, SYNCS_PER_GROWTH * GROWTH_MAX);
@@ -41,7 +41,7 @@ impl Pacing {
         self.bytes_max
     }
 
-    /// The current file is written at this position.
+    /// Records a write to the current file at `position`.
     pub fn note_write(&mut self, position: u64) {
         self.position = position;
         self.writes = self.writes.saturating_add(1);

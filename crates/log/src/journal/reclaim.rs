@@ -1,14 +1,14 @@
-//! Frees the file that is not being written, by syncing the files and folders that it stands for.
+//! Frees the inactive journal file by syncing the files and directories that it covers.
 
 use super::{Books, Half, Journal, Pending, Reclaim, Vouched};
 use crate::disk::{DiskError, DiskTask, NO_TOKEN};
 use std::sync::Arc;
 
-/// Files and folders that are synced together at most.
+/// The most files and directories in one batch of syncs.
 const RECLAIMED_AT_ONCE: usize = 64;
 
 impl Journal {
-    /// Begins the background syncs that are due after a write, which `began` a file or not.
+    /// Starts the background syncs that are due after a write. `began` is whether the write started a new file.
     pub(super) fn after_write(self: &Arc<Self>, began: bool) {
         let mut books = self.books.lock();
         let (left, is_spread) = (books.syncs_left(), books.pacing.is_spread());
@@ -29,7 +29,7 @@ impl Journal {
         self.sync_vouched(other)
     }
 
-    /// Does one of them, and all that are overdue.
+    /// Runs at least one of the other file's syncs, and all that are overdue.
     pub(super) fn reclaim_step(&self) -> Result<(), DiskError> {
         let _one_at_a_time = self.reclaiming.lock();
         let mut least = 1;
@@ -73,7 +73,8 @@ impl Books {
         files.len() + folders.len()
     }
 
-    /// Up to `count` of the files and folders that a file has vouched for since the `latest` addition or longer.
+    /// Up to `count` of the files and directories that a journal file covers, added no later than the addition
+    /// `latest`.
     fn due(&self, half: Half, latest: u64, count: usize) -> Pending {
         let (vouched, count) = (self.vouched.of(half), count.min(RECLAIMED_AT_ONCE));
         let files = vouched.files.values().filter(|(asked, _)| *asked <= latest);

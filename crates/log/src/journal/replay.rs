@@ -1,10 +1,9 @@
-//! Opening a journal: writing anew what the logs' own files lack of it.
+//! Replays the journal at startup, to restore the data that the logs' own files lack.
 //!
-//! The frames of both files, the older first, tell in their order what became of each log. What is
-//! left of their data at the end is written to the segments, also where they seem to have it: after
-//! a sync that failed the system may hold in memory, and call written, what it has not. Then
-//! everything is synced and the journal begun anew, so that a frame is never looked at again after
-//! the logs have gone on.
+//! The frames of both files are applied in order, the older file first. The data that is still valid at the end is
+//! written to the segments even if they seem to have it, because after a failed sync the page cache may show data that
+//! never reached the disk. Then everything is synced and the journal is restarted, so that no frame is replayed after
+//! the logs have moved on.
 
 use super::frame::{Frame, Frames, has_damaged_header};
 use super::halves::{Half, Halves};
@@ -23,7 +22,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Copied at once.
+/// The number of bytes copied at a time.
 const COPIED_BYTES: usize = 256 * 1024;
 
 /// The work of a replay.
@@ -31,17 +30,17 @@ const COPIED_BYTES: usize = 256 * 1024;
 pub struct ReplaySummary {
     /// Frames that were read.
     pub frames: u64,
-    /// Logs that they are about.
+    /// The number of logs in those frames.
     pub partitions: u64,
-    /// Bytes that the segments lacked, or had other than they were.
+    /// Bytes that were missing or different in the segments.
     pub restored_bytes: u64,
 }
 
-/// Data of a frame, and where they belong.
+/// The location of a frame's data in its segment and in the journal.
 #[derive(Clone, Debug)]
 struct Extent {
     position: u64,
-    /// In which journal file they stand, and where.
+    /// The journal file that holds the data, at position `at`.
     file: Half,
     at: u64,
     bytes: u64,
@@ -63,11 +62,11 @@ impl Segments {
         self.by_base.entry(base).or_default().extend(Some(extent).filter(|one| one.bytes > 0));
     }
 
-    /// Drops what stands in a segment from a position on, and all segments behind it.
+    /// Drops a segment's data from `position` on, and all later segments.
     fn cut(&mut self, base: i64, position: u64) {
         self.by_base.retain(|at, _| *at <= base);
         let Some(extents) = self.by_base.get_mut(&base) else { return };
-        // They ascend without overlap, and each frame asks for this.
+        // Check only the last extents, because they ascend without overlap and this runs for every frame.
         while extents.pop_if(|last| last.position >= position).is_some() {}
         if let Some(last) = extents.last_mut() {
             last.bytes = last.bytes.min(position - last.position);
@@ -75,7 +74,7 @@ impl Segments {
     }
 }
 
-/// Everything that the files say.
+/// The state that results from all frames.
 #[derive(Debug, Default)]
 struct Story {
     known: BTreeMap<Key, Known>,
@@ -103,7 +102,7 @@ impl Story {
                 if base != i64::MAX {
                     segments.last_cut = Some(base);
                 }
-                // All of it goes: it may go on anywhere.
+                // A negative base removes the whole log, which may then restart at any offset.
                 segments.starts = segments.starts.filter(|_| base >= 0);
             }
             Fact::Starts { base } => {
@@ -126,7 +125,7 @@ struct Source<'a> {
     is_damaged: bool,
 }
 
-/// Files and folders to be synced at the end of a replay.
+/// Files and directories to sync at the end of a replay.
 #[derive(Debug, Default)]
 struct Touched {
     files: Vec<Arc<dyn DiskFile>>,
@@ -142,7 +141,7 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    /// Reads a folder's journal.
+    /// Reads a log directory's journal.
     ///
     /// # Errors
     /// When a file cannot be read.
@@ -158,7 +157,7 @@ impl Replay {
         self.story.damaged.iter().map(|half| half.file_name())
     }
 
-    /// Its knowledge of each log, and whether it holds records of that log.
+    /// The known offsets of each log, and whether the journal holds records of it.
     pub fn into_known(self) -> BTreeMap<Key, (Known, bool)> {
         let Story { known, segments, .. } = self.story;
         let has_records = |key: &Key| {
@@ -167,7 +166,7 @@ impl Replay {
         known.into_iter().map(|(key, known)| (key, (known, has_records(&key)))).collect()
     }
 
-    /// Brings the logs' files up to the journal, durably, and opens the journal.
+    /// Durably restores the logs' files from the journal, and opens the journal.
     ///
     /// # Errors
     /// When a file cannot be read or written.
@@ -198,7 +197,7 @@ impl Replay {
         }
         journal.books = Mutex::new(books);
         journal.writer = Mutex::new(writer);
-        // Also where nothing changes: frames may stand behind a torn one.
+        // Restart even if nothing was restored, because valid frames may follow a torn one.
         if journal.writer.get_mut().generation > 0 || !story.damaged.is_empty() {
             journal.begin_anew()?;
         }
@@ -207,8 +206,7 @@ impl Replay {
 }
 
 impl Journal {
-    /// Makes everything that the journal vouches for durable in its own place, and keeps only what
-    /// is known: for a clean stop.
+    /// For a clean shutdown: syncs all files that the journal covers, and keeps only the known offsets in the journal.
     ///
     /// # Errors
     /// When a file cannot be synced or written.
@@ -224,7 +222,7 @@ impl Journal {
         self.open_one(&writer, writer.current)?.set_length(writer.position)
     }
 
-    /// Begins a file with what is known, and empties the other one.
+    /// Starts a new file with the known offsets, and empties the other one.
     fn begin_anew(&self) -> Result<(), DiskError> {
         let mut writer = self.writer.lock();
         self.check_not_failed()?;
@@ -239,10 +237,10 @@ impl Journal {
     }
 }
 
-/// Beyond so many files and folders one sync of the file system is faster.
+/// Above this number of files and directories, one sync of the file system is faster.
 pub(crate) const SYNCS_FEW: usize = 64;
 
-/// Syncs the whole file system of a log folder; false where the system cannot do that.
+/// Syncs the whole file system of a log directory. Returns false if the system does not support that.
 pub(crate) fn sync_file_system(disk: &dyn Disk, root: &Path) -> Result<bool, DiskError> {
     match disk.run(&DiskTask::SyncFileSystem(root.to_owned())) {
         Err(error) if error.kind() == std::io::ErrorKind::Unsupported => Ok(false),
@@ -280,7 +278,7 @@ fn open_files(
     Ok(files)
 }
 
-/// Reads both files, the older first. Returns where frames go on.
+/// Reads both files, the older first. Returns a writer positioned after the last frame.
 fn read_frames(
     files: &Halves<Option<Arc<dyn DiskFile>>>,
     story: &mut Story,
@@ -309,7 +307,7 @@ fn read_frames(
     Ok(writer)
 }
 
-/// Writes what a log's segments lack.
+/// Restores a log's segments from the journal.
 fn restore(
     disk: &dyn Disk,
     root: &Path,
@@ -325,13 +323,13 @@ fn restore(
     if let Some(starts) = segments.starts {
         finish_removal(disk, &folder, identity, starts, touched)?;
     }
-    // A killed process may have cut the log and not synced that. The old end would overlap the next segment.
+    // A killed process may have truncated the log without syncing it. The old tail would overlap the next segment.
     let is_restored =
         |base: &i64| segments.by_base.get(base).is_some_and(|extents| !extents.is_empty());
     if let Some(base) = segments.last_cut.filter(|base| !is_restored(base)) {
         touched.folders.push(folder.clone());
         match disk.open(&file_path(&folder, base, FileKind::Log), OpenMode::ReadWrite) {
-            // At once, because thousands of logs may have been cut and file handles are limited.
+            // Sync right away, because thousands of logs may have been truncated and file handles are limited.
             Ok(file) => file.sync()?,
             Err(error) if error.is_not_found() => {}
             Err(error) => return Err(error),
@@ -341,7 +339,7 @@ fn restore(
     if segments.by_base.values().all(Vec::is_empty) && !journal.is_damaged {
         return Ok(());
     }
-    // A log that began in the journal may have its names from there only.
+    // If the journal holds the start of a segment, the log's directory entries may never have been synced.
     let begins = |extents: &Vec<Extent>| extents.first().is_some_and(|one| one.position == 0);
     let is_young = segments.by_base.values().any(begins);
     if !claim_folder(disk, root, &folder, identity, is_young, touched)? {
@@ -357,7 +355,7 @@ fn restore(
         let mode = if starts { OpenMode::Create } else { OpenMode::ReadWrite };
         let file = match disk.open(&path, mode) {
             Ok(file) => file,
-            // A segment whose front was synced and is gone was removed since.
+            // The start of this segment was synced, so if it is missing it was removed later.
             Err(error) if error.is_not_found() => continue,
             Err(error) => return Err(error),
         };
@@ -367,12 +365,12 @@ fn restore(
             if extent.position > length {
                 break;
             }
-            // Its frame was read from there.
+            // This journal file must be open, because the extent's frame was read from it.
             let Some(source) = journal.files.of(extent.file) else {
                 let path = root.join(extent.file.file_name());
                 return Err(DiskError::new("read", &path, io::Error::other("it was not opened")));
             };
-            // A lost frame may have said that the segment was cut or compacted.
+            // A lost frame may have recorded that the segment was truncated or compacted.
             if journal.is_damaged && contradicts(&**source, extent, &*file)? {
                 continue;
             }
@@ -384,8 +382,8 @@ fn restore(
     Ok(())
 }
 
-/// Removes what is left of segments that were being removed. What was only journaled of them is gone, so
-/// without this half a segment would stay.
+/// Finishes an interrupted removal of segments. Their journaled data is not restored, so otherwise incomplete segments
+/// would remain.
 fn finish_removal(
     disk: &dyn Disk,
     folder: &Path,
@@ -393,7 +391,7 @@ fn finish_removal(
     starts: i64,
     touched: &mut Touched,
 ) -> Result<(), DiskError> {
-    // A young folder's file that says whose it is may not be durable.
+    // Accept a missing topic id, because a new directory's `partition.metadata` may not be durable yet.
     if topic_of(disk, folder)?.is_some_and(|found| found != identity.topic_id) {
         return Ok(());
     }
@@ -414,7 +412,8 @@ fn finish_removal(
     Ok(())
 }
 
-/// Makes sure that a log has its folder, with a readable topic id. Returns false if the folder is gone or another topic's.
+/// Ensures that a log's directory exists with a readable topic id. Returns false if it was removed or belongs to
+/// another topic.
 fn claim_folder(
     disk: &dyn Disk,
     root: &Path,
@@ -432,7 +431,7 @@ fn claim_folder(
         return Ok(topic == identity.topic_id);
     }
     if !is_young && found.is_none() {
-        // Its names were durable: it was removed.
+        // Its directory entries were durable, so the log must have been removed.
         return Ok(false);
     }
     disk.create_folder(folder)?;

@@ -1,5 +1,4 @@
-//! What was appended to one log since its last sync began, as far as it is small enough to be
-//! journaled.
+//! The appends to one log since its last sync began, as long as they are small enough to journal.
 
 use super::{JOURNALED_BYTES_MAX, Journal, Retained};
 use crate::log::LogIdentity;
@@ -9,26 +8,26 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize};
 
-/// Bytes that were appended to one segment, one behind the other.
+/// Contiguous bytes appended to one segment.
 #[derive(Clone, Debug)]
 pub(crate) struct Extent {
-    /// The segment.
+    /// The segment's base offset.
     pub base: i64,
-    /// Where they begin in it.
+    /// Their start position in the segment.
     pub position: u64,
-    /// Their end in the log.
+    /// Their end offset.
     pub end: EndOffset,
     pub pieces: Vec<Bytes>,
     pub bytes: usize,
 }
 
-/// Appended and not synced.
+/// A log's unsynced appends.
 #[derive(Debug, Default)]
 pub(crate) struct Unsynced {
     extents: Vec<Extent>,
     retained: Vec<Retained>,
     bytes: usize,
-    /// Something is missing: the log's own files must be synced.
+    /// Some data was not kept, so the log's own files must be synced.
     incomplete: bool,
 }
 
@@ -62,31 +61,31 @@ impl Unsynced {
         }
     }
 
-    /// The log's own files must be synced.
+    /// Drops the kept data, so that the next sync uses the log's own files.
     pub fn give_up(&mut self) {
         *self = Self { incomplete: true, ..Self::default() };
     }
 
-    /// What is to be journaled; `None` when the log's own files must be synced.
+    /// Takes the data to journal; `None` if the log's own files must be synced.
     pub fn take(&mut self) -> Option<(Vec<Extent>, Vec<Retained>)> {
         let taken = std::mem::take(self);
         (!taken.incomplete).then_some((taken.extents, taken.retained))
     }
 }
 
-/// What a sync that was begun has for the journal.
+/// The part of a sync plan that the journal needs.
 #[derive(Debug)]
 pub(crate) struct Journalable {
     pub journal: Arc<Journal>,
     pub identity: Arc<LogIdentity>,
-    /// The log's.
+    /// The log's directory.
     pub folder: PathBuf,
     /// Counts the log's truncations.
     pub truncations: Arc<AtomicU64>,
-    /// What was appended; `None` when the log's own files must be synced.
+    /// The appended data; `None` if the log's own files must be synced.
     pub extents: Option<Vec<Extent>>,
     /// Whether the journal must hold the new durable end before the sync counts.
     pub needs_proof: bool,
-    /// Room for them.
+    /// The memory reservations for `extents`.
     pub _retained: Vec<Retained>,
 }

@@ -5,7 +5,7 @@ use super::{Entry, Journal, Sync, Vouch, Writer};
 use crate::disk::DiskError;
 use headwater_types::buggify;
 
-/// Space is asked for in such steps, so that a file lies in few pieces.
+/// Space is preallocated in steps of this size, to limit fragmentation.
 const RESERVED_BYTES: u64 = 4 << 20;
 /// A file that grows gets as many zeros ahead of its frames as it has bytes, within these bounds. Most syncs then find its
 /// length and its blocks unchanged.
@@ -44,7 +44,7 @@ impl Journal {
         let bytes: usize = pieces.iter().map(|piece| piece.len()).sum();
         let end = writer.position.saturating_add(bytes as u64);
         if end > writer.reserved {
-            // It is only for speed: a journal also grows without.
+            // Ignore errors, because preallocation is only an optimisation.
             writer.reserved = end.next_multiple_of(RESERVED_BYTES).min(writer.bytes_max).max(end);
             let _ = file.reserve(writer.reserved);
         }
@@ -62,7 +62,7 @@ impl Journal {
         };
         if let Err(error) = written {
             if began {
-                // It may lack its header: nothing is to come behind that.
+                // The file may lack its header, so mark it as full to prevent further frames in it.
                 writer.position = writer.bytes_max;
             }
             return Err(error);

@@ -1,4 +1,5 @@
-//! Finds the aborted transactions of a range. If the index of a segment is damaged, its batches tell them.
+//! Finds the aborted transactions of an offset range. If a segment's index is damaged, they are rebuilt from its
+//! batches.
 
 use super::head::crc32c;
 use super::names::FileKind;
@@ -21,7 +22,7 @@ const BLOCK_BYTES: usize = BLOCK_ENTRIES * txn_index::ENTRY_BYTES;
 /// The aborted transactions of a closed segment. The first reader checks the whole index, and later ones read single blocks.
 #[derive(Debug, Default)]
 pub(crate) struct Aborted {
-    /// The checksum of each block of a sound index.
+    /// The checksum of each block of an intact index.
     in_file: OnceLock<(Outline, Vec<u32>)>,
     /// The entries themselves, if there are none or their index is damaged.
     in_memory: OnceLock<(Outline, Vec<AbortedTransaction>)>,
@@ -53,7 +54,7 @@ impl Log {
                 |one: &&AbortedTransaction| range.start <= one.last && one.first < range.end;
             aborted.extend(entries.iter().filter(overlaps));
         };
-        // A transaction stands in the index of the segment that holds its marker.
+        // A transaction is listed in the index of the segment that holds its marker.
         let holding = self.sealed.range(..=range.start.0).next_back().map_or(0, |(base, _)| *base);
         for (&base, segment) in self.sealed.range(holding..) {
             if self.segment_end(base).0 > range.start.0
@@ -121,7 +122,7 @@ impl Log {
         Ok(bytes.and_then(txn_index::parse))
     }
 
-    /// The transactions whose abort markers are in a segment, in the order of these.
+    /// The transactions whose abort markers are in a segment, in marker order.
     pub(super) fn aborted_in(&self, base: i64) -> Result<Cow<'_, [AbortedTransaction]>, ReadError> {
         let Some(segment) = self.sealed.get(&base) else {
             return Ok(Cow::Borrowed(self.active.as_ref().map_or(&[], |active| &active.aborted)));
@@ -147,7 +148,7 @@ impl Log {
         Ok(fits.then_some(index))
     }
 
-    /// Walks a closed segment, from the newest snapshot of producers before it.
+    /// Rebuilds a closed segment's aborted transactions by replaying from the newest producer snapshot before it.
     fn replay_aborted(&self, base: i64) -> Result<Vec<AbortedTransaction>, ReadError> {
         let (mut producers, mut from) = (Producers::default(), base);
         for (&earlier, _) in self.sealed.range(..=base).rev() {
@@ -165,7 +166,7 @@ impl Log {
                 Ok(Walk::On)
             })?;
         }
-        // A walk passes over damage, which may have held a marker.
+        // The scan skips damaged data, which may have held a marker.
         match self.damage().filter(|damage| damage.offset.0 < self.segment_end(base).0) {
             Some(damage) => Err(ReadError::Damaged(damage)),
             None => Ok(aborted),

@@ -1,9 +1,8 @@
 //! Appending.
 //!
-//! The order is: check every batch, find its place, stage what it does to its producer, begin a new
-//! segment if one is needed, write, and only then change the state in memory. A set is appended as
-//! a whole or not at all. Record bytes are not touched: a batch is written as its patched header
-//! followed by what came from the network.
+//! The steps are: validate each batch, assign offsets, stage the producer state changes, roll the segment if needed,
+//! write, and only then update the state in memory. A set of batches is appended entirely or not at all. Record bytes
+//! are not touched: a batch is written as its patched header followed by the bytes from the network.
 
 use super::Log;
 use super::append_rules::PlacedBatch;
@@ -23,7 +22,7 @@ use headwater_types::{EndOffset, LeaderEpoch, Offset, ProducerId, buggify};
 use std::io;
 use std::sync::Arc;
 
-/// What became of a set's producers.
+/// The result of checking a set of batches against the producer state.
 enum SetVerdict {
     New(Staged),
     Duplicate(KnownBatch),
@@ -62,7 +61,7 @@ impl Log {
         }
     }
 
-    /// Writes batches that have their places. Without an origin they come from a leader.
+    /// Writes batches that already have their offsets. `origin` is `None` for batches replicated from a leader.
     pub(super) fn append_placed(
         &mut self,
         batches: &[PlacedBatch],
@@ -139,7 +138,7 @@ impl Log {
             }
             let mut verdict = self.producers.stage(&mut staged, head, marker.as_ref(), origin);
             if let Err(AppendError::OutOfOrderSequence { .. }) = verdict {
-                // It may be a repeat of a batch that the snapshot at the last start did not hold.
+                // It may be a retry of an older batch, which the snapshot loaded at startup did not include.
                 if self.learn_history(head.producer) {
                     verdict = self.producers.stage(&mut staged, head, marker.as_ref(), origin);
                 }
@@ -178,8 +177,7 @@ impl Log {
         }
     }
 
-    /// Makes sure that there is a segment to write to. Returns whether a new one was begun after
-    /// another.
+    /// Ensures that there is an active segment. Returns whether the log rolled.
     fn prepare_segment(
         &mut self,
         incoming: &Incoming,
@@ -197,13 +195,13 @@ impl Log {
             Some(_) => return self.open_active().map(|()| false),
         };
         if rolls || self.active.is_none() {
-            // A segment begins where the log ends, even where a follower's batch is somewhat behind
-            // that: recovery takes a gap between segments for a loss.
+            // Start the segment at the log end even if a follower's batch starts later, because recovery treats a gap
+            // between segments as lost data.
             let end = self.log_end.0;
             let base = if relative(end, incoming.last).is_some() { end } else { base };
             self.begin_segment(base, now_ms).map_err(|error| self.write_failed(error, None))?;
         } else if let Some(active) = &mut self.active {
-            // An empty segment whose base is too far away: it begins anew where it must.
+            // Recreate an empty segment at the batch's base offset if the relative offset would overflow.
             if active.relative(incoming.last).is_none() {
                 let old = active.base;
                 self.active = None;
@@ -229,8 +227,7 @@ impl Log {
         Ok(())
     }
 
-    /// There is no open segment where one was prepared: records would be acknowledged that nobody has
-    /// written.
+    /// Fails the log because the prepared segment is not open. Otherwise unwritten records would be acknowledged.
     fn nowhere_to_write(&mut self) -> AppendError {
         let cause = io::Error::other("the log has no open segment to write to");
         let error = DiskError::new("write", &self.folder, cause);
@@ -266,7 +263,7 @@ impl Log {
         Ok(())
     }
 
-    /// Keeps what was written until it is synced, where the folder's journal may take it then.
+    /// Keeps the written bytes until the next sync, if that sync may use the journal.
     fn keep_for_journal(
         &mut self,
         batches: &[PlacedBatch],
@@ -278,7 +275,7 @@ impl Log {
         let (Some(active), Some(last), true) =
             (&self.active, batches.last(), self.config.journaled)
         else {
-            // It may be wanted later: then what was not kept is missing.
+            // Journaling may be enabled later, so record that this data was not kept.
             return self.sync.unsynced.give_up();
         };
         let end = EndOffset::after(Offset(last.head.last));
@@ -298,7 +295,7 @@ impl Log {
         }
     }
 
-    /// Decides what a failed write means: where only space is missing, the log goes on as it was.
+    /// Handles a failed write. If the disk is only full, the log stays online and unchanged.
     fn write_failed(
         &mut self,
         error: DiskError,
@@ -307,10 +304,10 @@ impl Log {
         if !error.lacks_only_room() {
             return AppendError::Offline(self.fail(error));
         }
-        // Whatever part was written lies behind the end, and the next write overwrites it. Cutting
-        // it keeps a crash from finding a torn batch.
+        // A partial write lies beyond the log end, and the next write overwrites it. Truncate it anyway, so that a
+        // crash leaves no torn batch.
         let cut = file.map_or(Ok(()), |(file, length)| file.set_length(length));
-        // The journal knows nothing of a cut: it lasts once the file itself is synced.
+        // This truncation is not journaled, so it is durable only once the file itself is synced.
         self.sync.unsynced.give_up();
         match cut {
             Ok(()) => AppendError::Full(error),
@@ -318,7 +315,7 @@ impl Log {
         }
     }
 
-    /// Takes over what is in the file now. Returns the number of records.
+    /// Updates the in-memory state after a write. Returns the number of records.
     fn note_appended(
         &mut self,
         batches: &[PlacedBatch],

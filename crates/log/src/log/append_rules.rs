@@ -1,5 +1,4 @@
-//! What a batch must be like to be appended by a leader, and what the topic's configuration makes
-//! of it.
+//! Validates the batches that a leader appends, and converts them as the topic's configuration requires.
 
 use super::Log;
 use super::head::{HEAD_BYTES, Head, NO_TIMESTAMP};
@@ -15,13 +14,13 @@ use std::error::Error;
 
 /// Attribute bit of batches whose timestamps are the broker's.
 const LOG_APPEND_TIME: i16 = 0x08;
-/// How many records are named when a batch is refused. A batch may have millions.
+/// The most record errors reported for a rejected batch, which may have millions of records.
 const PROBLEMS_MAX: usize = 1000;
-/// Where the checksum covers the header.
+/// The position of the CRC field. The CRC covers the bytes from `CHECKED_FROM` on.
 const CRC_AT: usize = 17;
 const CHECKED_FROM: usize = 21;
 
-/// A batch that was checked and has no place yet.
+/// A validated batch that has no offsets yet.
 #[derive(Clone, Debug)]
 pub(crate) struct Checked {
     pub head: Head,
@@ -59,13 +58,12 @@ impl Checked {
         self.keep_place()
     }
 
-    /// Leaves the batch where its leader put it.
+    /// Keeps the offsets and epoch that the leader assigned.
     pub fn keep_place(self) -> PlacedBatch {
         PlacedBatch { head: self.head, header: self.header, records: self.records }
     }
 
-    /// Gives the batch another largest timestamp, by the clock of `timestamp_type`: two header fields,
-    /// and the checksum anew.
+    /// Sets the header's timestamp type and largest timestamp, and recomputes the checksum.
     fn set_max_timestamp(&mut self, timestamp_type: TimestampType, max_timestamp: i64) {
         if timestamp_type == TimestampType::LogAppendTime {
             self.head.attributes |= LOG_APPEND_TIME;
@@ -103,7 +101,7 @@ impl Log {
     }
 }
 
-/// What a batch is checked against.
+/// The context for validating a batch.
 struct Rules<'a> {
     config: &'a LogConfig,
     now_ms: i64,
@@ -123,7 +121,7 @@ impl Rules<'_> {
         }
         let timestamp_type = self.config.timestamp_type;
         if head.has_log_append_time() {
-            // As in Kafka: a batch with times of its own is taken, and the claim corrected.
+            // As in Kafka, accept a batch that has its own timestamps, and correct its timestamp type.
             if timestamp_type == TimestampType::LogAppendTime || head.max_timestamp == NO_TIMESTAMP
             {
                 return Err(append_time_set_by_producer());
@@ -135,7 +133,7 @@ impl Rules<'_> {
             .filter(|wanted| wanted.codec != batch.codec() && !head.is_control());
         let mut max_timestamp = head.max_timestamp;
         if let Some(compression) = compression {
-            // The header would go on to claim records that are not there.
+            // Always scan the records before recompressing, or the new header could claim records that do not exist.
             let kept_bytes = self.kept_bytes_max(compression.codec);
             let records =
                 batch.records(kept_bytes).map_err(|error| match error {
@@ -191,7 +189,7 @@ impl Rules<'_> {
         }
     }
 
-    /// Whether the header alone does not tell enough.
+    /// Whether the records must be scanned because the header is not enough.
     fn must_scan(&self, head: &Head) -> bool {
         let config = self.config;
         config.record_validation == RecordValidation::Full
@@ -345,7 +343,7 @@ impl<'a> RecordCheck<'a> {
 /// The records of a batch that break a rule.
 #[derive(Default)]
 struct Refused {
-    /// The first of them.
+    /// The first `PROBLEMS_MAX` of them.
     records: Vec<RecordProblem>,
     /// How many there are.
     count: usize,
@@ -375,7 +373,7 @@ impl Refused {
     }
 }
 
-/// In Kafka's words.
+/// The error message for rejected records, with Kafka's wording.
 fn summary_of(records: &[RecordProblem], count: usize) -> String {
     let shown: Vec<String> = records
         .iter()
@@ -392,7 +390,7 @@ fn summary_of(records: &[RecordProblem], count: usize) -> String {
     )
 }
 
-/// Which error a batch ends in whose records are not what it says.
+/// Maps an error in a batch's records to an append error.
 fn corrupt(error: BatchError) -> AppendError {
     match error {
         BatchError::Record { .. }
@@ -408,7 +406,7 @@ fn corrupt(error: BatchError) -> AppendError {
     }
 }
 
-/// An error with its cause, for a client that sees nothing else of it.
+/// Formats an error with its cause, because the client sees only this text.
 fn text_of(error: &BatchError) -> String {
     match error.source() {
         Some(cause) => format!("{error}: {cause}"),

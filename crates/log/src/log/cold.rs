@@ -27,15 +27,15 @@ pub struct ColdChunk {
     size: u64,
     /// The positions at which the chunk's batches start.
     part: Range<u64>,
-    /// The batches in here have right checksums. It begins at a batch in front of the chunk.
+    /// The byte range whose batches have valid checksums. It begins at a batch before the chunk.
     summed: Range<u64>,
     /// The log, and how often its segments had changed.
     origin: (Arc<super::LogIdentity>, u64),
 }
 
 impl ColdChunk {
-    /// Reads the chunk and compares its checksums. Needs no lock of the log. It stops at the first problem, which
-    /// [`Log::take_checked`] then meets again and reports.
+    /// Reads the chunk and verifies its checksums, without the log's lock. It stops at the first problem, which
+    /// [`Log::take_checked`] then finds again and reports.
     pub fn check(&mut self) {
         let mut scanner = Scanner::new(&*self.file, self.summed.end, self.size, WINDOW_WHOLE);
         while self.summed.end < self.part.end
@@ -48,8 +48,8 @@ impl ColdChunk {
 }
 
 impl Log {
-    /// The first chunk that a read of so many bytes from an offset would have to check. `None` also if the files cannot be
-    /// read, because the read then reports that.
+    /// The first unchecked chunk that a read of `bytes` bytes from an offset would touch. Also `None` if the files
+    /// cannot be read, because the read itself then reports that.
     pub fn cold_chunk(&self, from: Offset, bytes: usize) -> Option<ColdChunk> {
         let segment = self.segment_before_tail(from)?;
         let verified = self.verified(segment)?;
@@ -60,7 +60,7 @@ impl Log {
         }
         let start = self.position_near(segment, from)?;
         let size = self.segment_size(segment);
-        // A read also looks at the batch behind its last one, and may look at the last index entry.
+        // A read also checks the batch after its last one, and may check the last index entry.
         let end = start.saturating_add(bytes as u64).saturating_add(CHUNK_BYTES).min(size);
         let chunks = (start / CHUNK_BYTES..end.div_ceil(CHUNK_BYTES)).chain([size / CHUNK_BYTES]);
         let mut parts =
@@ -93,8 +93,8 @@ impl Log {
         }
     }
 
-    /// Roughly the part of a file that a read of so many bytes from an offset would send. It is unchecked, and only good for
-    /// filling the page cache. `None` near the end of the log, and if the files cannot be read.
+    /// Roughly the file range that a read of `bytes` bytes from an offset would send. It is unchecked, and only useful
+    /// for filling the page cache. `None` near the end of the log, and if the files cannot be read.
     #[doc(hidden)]
     pub fn old_range(&self, from: Offset, bytes: usize) -> Option<FileSlice> {
         let segment = self.segment_before_tail(from).filter(|_| self.log_end.covers(from))?;
@@ -104,7 +104,7 @@ impl Log {
         Some(FileSlice { file, position, length })
     }
 
-    /// The segment of an offset, unless the log remembers that batch among its newest.
+    /// The segment that holds an offset, unless its batch is in the tail cache.
     fn segment_before_tail(&self, from: Offset) -> Option<i64> {
         match self.active.as_ref().filter(|active| active.base <= from.0) {
             Some(active) => active.tail.from(from.0).is_none().then_some(active.base),

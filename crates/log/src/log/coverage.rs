@@ -1,4 +1,4 @@
-//! The offsets that a log's segments must cover, so that a lost segment cannot pass for retention or compaction.
+//! The offsets that a log's segments must cover, so that a lost segment is not mistaken for retention or compaction.
 //!
 //! Each segment ends where the next one begins, and the checkpoints and the journal know where the last one ends. The file
 //! `headwater-segments-v1-OFFSET` holds the two remaining facts:
@@ -29,7 +29,7 @@ use headwater_types::EndOffset;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// Begins the file's name, and holds the version of its format.
+/// The prefix of the file's name, which includes the format version.
 const PREFIX: &str = "headwater-segments-v1-";
 
 /// The content of the file.
@@ -42,7 +42,7 @@ pub(crate) struct Coverage {
 }
 
 impl Coverage {
-    /// Reads the file among the entries of a folder. `None` if it is missing or makes no sense.
+    /// Finds the file among a directory's entries and reads it. `None` if it is missing or malformed.
     pub fn read(
         disk: &dyn Disk,
         folder: &Path,
@@ -62,7 +62,7 @@ impl Coverage {
         Ok(gaps.map(|gaps| Self { first, gaps }))
     }
 
-    /// Writes the file. The caller syncs the folder.
+    /// Writes the file. The caller syncs the directory.
     pub fn write(&self, disk: &dyn Disk, folder: &Path) -> Result<(), DiskError> {
         let path = path(folder, self.first);
         if self.gaps.is_empty() {
@@ -73,7 +73,7 @@ impl Coverage {
         write_whole_durably(disk, &path, lines.concat().as_bytes())
     }
 
-    /// Names another first segment. The caller syncs the folder.
+    /// Renames the file for a new first segment. The caller syncs the directory.
     pub fn move_to(&mut self, disk: &dyn Disk, folder: &Path, first: i64) -> Result<(), DiskError> {
         if first != self.first {
             match disk.rename(&path(folder, self.first), &path(folder, first)) {
@@ -85,8 +85,8 @@ impl Coverage {
         Ok(())
     }
 
-    /// Whether these offsets may be missing behind a segment. The log itself leaves a gap where an index cannot hold the
-    /// offsets of the gap, or any more offsets of that segment.
+    /// Whether this gap is allowed after a segment. The log itself leaves a gap if relative offsets would overflow,
+    /// either across the gap or within that segment.
     pub fn allows(&self, segment: i64, gap: &Range<i64>) -> bool {
         relative(gap.start, gap.end).is_none()
             || relative(segment, gap.start).is_none()
@@ -104,7 +104,7 @@ fn first_in(entry: &FolderEntry) -> Option<i64> {
 }
 
 impl Log {
-    /// Reads the file, and removes those that do not count.
+    /// Reads the coverage file, and removes stale ones.
     pub(super) fn load_coverage(&mut self, entries: &[FolderEntry]) -> Result<(), DiskError> {
         self.coverage = Coverage::read(&*self.disk, &self.folder, entries)?;
         let counting = self.coverage.as_ref().map(|coverage| coverage.first);
@@ -115,8 +115,9 @@ impl Log {
         Ok(())
     }
 
-    /// If the first segment is lost, an empty one takes its place. The log then misses those records, and does not just start
-    /// later. Returns the end of the loss, so that a recovery does not take it for a torn end and cut all later segments.
+    /// Replaces a lost first segment with an empty one, so that the log reports missing records instead of just
+    /// starting later. Returns the end of the lost range, so that recovery does not mistake it for a torn tail and
+    /// truncate all later segments.
     pub(super) fn replace_lost_first(
         &self,
         inventory: &mut Inventory,
@@ -142,7 +143,7 @@ impl Log {
         Ok(Some(EndOffset(found)))
     }
 
-    /// Whether the file allows a gap behind a segment. `None` if the log has no such file.
+    /// Whether the coverage file allows a gap after a segment. `None` if the log has no such file.
     pub(super) fn allows_gap(&self, segment: i64, gap: Range<i64>) -> Option<bool> {
         self.coverage.as_ref().map(|coverage| coverage.allows(segment, &gap))
     }
@@ -174,7 +175,7 @@ impl Log {
         Ok(Some(gaps))
     }
 
-    /// If the active segment is the only one, the file names it.
+    /// Records the active segment as the first one, if it is the only segment.
     pub(super) fn cover_only_segment(&mut self) -> Result<(), DiskError> {
         match self.active.as_ref().filter(|_| self.sealed.is_empty()).map(|only| only.base) {
             Some(base) if self.coverage.is_some() => self.cover_from(base),
@@ -193,7 +194,7 @@ impl Log {
         Ok(())
     }
 
-    /// Lets the segments before `first` go, once the folder is synced.
+    /// Allows the removal of the segments before `first`, once the directory is synced.
     pub(super) fn cover_from(&mut self, first: i64) -> Result<(), DiskError> {
         if let Some(coverage) = self.coverage.as_mut().filter(|known| known.first != first) {
             coverage.move_to(&*self.disk, &self.folder, first)?;
@@ -202,7 +203,7 @@ impl Log {
         Ok(())
     }
 
-    /// Lets a log without segments begin anywhere, once the folder is synced.
+    /// Lets a log without segments restart at any offset, once the directory is synced.
     pub(super) fn remove_coverage(&mut self) -> Result<(), DiskError> {
         if let Some(coverage) = self.coverage.take() {
             self.disk.run(&DiskTask::Unlink(path(&self.folder, coverage.first)))?;

@@ -1,22 +1,20 @@
-//! Damage: a file does not hold any more what was once written and synced.
+//! Damage: a file no longer holds the data that was written and synced.
 //!
-//! Nothing is cut then. The damaged part is out of service, and nothing else is: a read in it is
-//! refused by name, and the records in front of it and behind it are served as ever. Producing goes
-//! on, because every batch behind the damage is checked by itself, and because the log's end is known.
+//! Damage causes no truncation. Only the damaged part is out of service: a read in it fails with an error that names
+//! the damage, and the records before and after it are served as usual. Producers can continue, because every batch
+//! after the damage is checked on its own, and because the log end is known.
 //!
-//! A segment that is missing or too short is treated alike. The name of the next segment says which
-//! offsets were lost. New records get offsets behind all of them, so a file that is put back later
-//! still fits.
+//! A missing or short segment is treated the same way. The next segment's name shows which offsets were lost. New
+//! records get later offsets, so a file that is restored later still fits.
 //!
-//! Where nothing sound is known to be behind the damage, the *tail* is damaged. Acknowledged records
-//! may have stood there, and an append could take their offsets. So nothing is appended or removed
-//! until the log was repaired.
+//! If no intact data is known to follow the damage, the *tail* is damaged. It may have held acknowledged records, and
+//! an append could reuse their offsets. So nothing is appended or removed until the log is repaired.
 //!
 //! Truncation and compaction rewrite records, and are refused in any damaged log.
 //!
-//! Damage is met where a log is opened, where somebody reads, or by the scrubber. A small file in the
-//! partition's folder names the segments, so that the next start looks at them again, also after a
-//! clean stop. It is a hint: without it the damage is met as it was before.
+//! Damage is detected when a log is opened, by a read, or by the scrubber. A small file in the partition directory
+//! lists the damaged segments, so that the next startup checks them again, even after a clean shutdown. It is only a
+//! hint: without it, the damage is detected again in the same ways.
 
 use super::Log;
 use super::names::{FileKind, Name};
@@ -33,16 +31,18 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-/// Remembers damage in a partition's folder.
+/// The file that records damage in a partition directory.
 pub(super) const NOTE: &str = "headwater-damage";
-/// Longest note that is read.
+/// The size limit for reading the damage file.
 const NOTE_BYTES_MAX: u64 = 64 * 1024;
 /// Begins a line about damage in a segment that was removed.
 const REMOVED: &str = "removed: ";
-/// A line of the note. Compaction and retention leave gaps too, so without it lost segments could pass for removed ones.
+/// A line of the damage file. Compaction and retention leave gaps too, so without it lost segments could be mistaken
+/// for removed ones.
 const LOST_FRAMES: &str = "the journal has lost frames, so a gap counts as damage\n";
 
-/// Notes in a log's folder that the journal could not restore all of it. The caller syncs the file and the folder.
+/// Records in a log's directory that the journal could not restore all of the log. The caller syncs the file and the
+/// directory.
 pub(crate) fn note_lost_frames(
     disk: &dyn Disk,
     folder: &Path,
@@ -54,16 +54,16 @@ pub(crate) fn note_lost_frames(
     write_whole_unsynced(disk, &path, &text)
 }
 
-/// Where a log does not hold what was once written.
+/// The location of corrupt or missing data in a log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Damage {
     /// The file.
     pub file: PathBuf,
-    /// The first byte of it that makes no sense.
+    /// The position of the first invalid byte.
     pub position: u64,
     /// The first offset that cannot be read.
     pub offset: Offset,
-    /// What is wrong.
+    /// A description of the problem.
     pub problem: String,
 }
 
@@ -77,25 +77,25 @@ impl fmt::Display for Damage {
 
 impl std::error::Error for Damage {}
 
-/// Damaged parts that are told apart. Beyond it a part reaches to the end of its segment.
+/// The most damaged parts that are tracked separately. Each further part extends to the end of its segment.
 const PARTS_MAX: usize = 1000;
 
-/// What is known of a log's damage.
+/// The known damage of a log.
 #[derive(Debug)]
 pub(crate) struct Quarantine {
-    /// The first offset that cannot be read, or `i64::MAX`: asked by every read and append.
+    /// The first unreadable offset, or `i64::MAX`. Every read and append checks it.
     from: AtomicI64,
-    /// Counts what was found.
+    /// The number of damaged parts found so far.
     found: AtomicU64,
-    /// By their first offsets.
+    /// The damaged parts, sorted by first offset.
     parts: Mutex<Vec<Part>>,
-    /// What nobody was told of yet.
+    /// Damage that has not been reported yet.
     news: Mutex<Vec<Arc<Damage>>>,
-    /// Bytes of segments behind the damage that were left as they are when the log was opened.
+    /// The size of the segments after the damage that were skipped when the log was opened.
     pub unopened_bytes: u64,
-    /// It kept the log from being opened as a whole.
+    /// The damage prevented opening the whole log.
     pub met_at_open: bool,
-    /// Whether the note has the line [`LOST_FRAMES`].
+    /// Whether the damage file has the line [`LOST_FRAMES`].
     pub has_lost_frames: bool,
 }
 
@@ -104,21 +104,21 @@ pub(crate) struct Quarantine {
 struct Part {
     damage: Arc<Damage>,
     segment: i64,
-    /// Where the segment goes on.
+    /// Where intact data resumes.
     behind: Behind,
 }
 
-/// Where a segment goes on behind damage.
+/// Where a segment's intact data resumes after damage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Behind {
-    /// In the file; its size where nothing follows.
+    /// The file position, or the file's size if nothing follows.
     pub position: u64,
     /// The first offset that can be read; `i64::MAX` where none is known to be there.
     pub offset: i64,
 }
 
 impl Behind {
-    /// Nothing sound follows.
+    /// No intact data follows.
     pub const NOTHING: Self = Self { position: u64::MAX, offset: i64::MAX };
 }
 
@@ -127,7 +127,7 @@ impl Part {
         (self.damage.offset.0..self.behind.offset).contains(&offset)
     }
 
-    /// Whether another part adds nothing to it.
+    /// Whether this part contains `other`.
     fn covers(&self, other: &Self) -> bool {
         self.segment == other.segment
             && self.damage.position <= other.damage.position
@@ -169,21 +169,20 @@ impl Quarantine {
 }
 
 impl Log {
-    /// The first damage of the log, as far as any is known. Records in it cannot be read; those in
-    /// front of it and behind it can.
+    /// The log's first known damage. Its records cannot be read, but those before and after it can.
     pub fn damage(&self) -> Option<Arc<Damage>> {
         if self.quarantine.is_empty() {
             return None;
         }
         let parts = self.quarantine.parts.lock();
-        // Deleted records are no loss.
+        // Ignore damage that affects only deleted records.
         let is_left = |part: &&Part| {
             part.behind.offset > self.log_start.0 || self.log_end <= self.log_start.as_end()
         };
         parts.iter().find(is_left).map(|part| Arc::clone(&part.damage))
     }
 
-    /// The damage that was found since this was last asked: to be reported.
+    /// Takes the damage found since the last call, for the caller to report.
     pub fn take_new_damage(&self) -> Vec<Arc<Damage>> {
         if self.quarantine.found() == 0 {
             return Vec::new();
@@ -191,13 +190,12 @@ impl Log {
         std::mem::take(&mut *self.quarantine.news.lock())
     }
 
-    /// Fails where anything is damaged: for whatever rewrites records.
+    /// Fails if the log has any damage. Guards operations that rewrite records.
     pub(super) fn check_sound(&self) -> Result<(), Arc<Damage>> {
         self.damage().map_or(Ok(()), Err)
     }
 
-    /// Fails where nothing sound is known to be behind the damage: for whatever adds records or
-    /// removes old ones.
+    /// Fails if no intact data is known to follow the damage. Guards appends and the removal of old records.
     pub(super) fn check_tail(&self) -> Result<(), Arc<Damage>> {
         if self.quarantine.is_empty() {
             return Ok(());
@@ -224,7 +222,7 @@ impl Log {
         Ok(next.map_or(self.log_end, |part| self.log_end.min(part.damage.offset.as_end())))
     }
 
-    /// Where a segment goes on behind the damage that holds a position.
+    /// Where intact data resumes after the damage that contains `position`.
     pub(super) fn behind_damage(&self, segment: i64, position: u64) -> Option<Behind> {
         if self.quarantine.is_empty() {
             return None;
@@ -237,7 +235,7 @@ impl Log {
         parts.iter().filter(holds).map(|part| part.behind).max_by_key(|behind| behind.position)
     }
 
-    /// Where the sound bytes end that begin at a position of a segment.
+    /// The end of the intact bytes that start at `position` in a segment.
     pub(super) fn sound_size(&self, segment: i64, position: u64) -> u64 {
         let size = self.segment_size(segment);
         if self.quarantine.is_empty() {
@@ -248,7 +246,7 @@ impl Log {
         parts.iter().filter(ahead).fold(size, |size, part| size.min(part.damage.position))
     }
 
-    /// Takes a part of a segment out of service. Says whether that is news.
+    /// Takes a part of a segment out of service. Also returns whether the damage is new.
     pub(super) fn quarantine(
         &self,
         segment: i64,
@@ -278,13 +276,12 @@ impl Log {
         if behind.offset > self.log_start.0 {
             self.quarantine.news.lock().push(Arc::clone(&damage));
         }
-        // Nothing is lost where it cannot be written: see above.
+        // Ignore errors, because the damage file is only a hint.
         let _ = self.write_note(&parts, "");
         (damage, true)
     }
 
-    /// A segment is about to be removed: the note goes on to name its damage, durably, so that the removal
-    /// does not hide it.
+    /// Durably records a segment's damage before the segment is removed, so that the removal does not hide it.
     pub(super) fn note_removal(&self, segment: i64) -> Result<(), DiskError> {
         if self.quarantine.is_empty() {
             return Ok(());
@@ -297,7 +294,7 @@ impl Log {
         }
         let mut removed = String::new();
         for part in gone {
-            // The first parts tell enough of a segment that has very many.
+            // If a segment has very many damaged parts, the first ones are enough.
             if removed.len() < NOTE_BYTES_MAX as usize / 4 {
                 let _ = writeln!(removed, "{REMOVED}{}", part.damage);
             }
@@ -305,7 +302,7 @@ impl Log {
         self.write_note(&left, &removed)
     }
 
-    /// A segment was removed or replaced. As long as it is there its damage must be known, because
+    /// Forgets the damage of a removed or replaced segment. It must be remembered while the segment exists, because
     /// nothing checks it again.
     pub(super) fn forget_damage(&self, segment: i64) {
         if !self.quarantine.is_empty() {
@@ -315,8 +312,8 @@ impl Log {
         }
     }
 
-    /// Writes the segments to look at again, then what was removed, the newest first. Only this file tells of
-    /// removed segments, so it is durable on return if it names any.
+    /// Writes the damage file: the segments to check again, then the damage in removed segments, newest first. The file
+    /// is synced if it lists removed segments, because it is their only record.
     fn write_note(&self, parts: &[Part], removed: &str) -> Result<(), DiskError> {
         let path = self.folder.join(NOTE);
         let before = read_whole(&*self.disk, &path, NOTE_BYTES_MAX).ok().flatten();
@@ -324,14 +321,14 @@ impl Log {
         let has_lost_frames = self.quarantine.has_lost_frames;
         let mut text = String::from(if has_lost_frames { LOST_FRAMES } else { "" });
         let mut segments = BTreeSet::new();
-        // What finds no room is met as it was before.
+        // Damage that does not fit into the file will be detected again in the usual ways.
         for part in parts {
             if text.len() < NOTE_BYTES_MAX as usize / 2 && segments.insert(part.segment) {
                 let _ = writeln!(text, "{}\n{}", self.file_name(part.segment), part.damage);
             }
         }
         text.push_str(removed);
-        // A removal that was tried before stands there already.
+        // Skip lines that an earlier attempt at the same removal has written.
         let is_new = |line: &&str| line.starts_with(REMOVED) && !removed.contains(*line);
         let history = before.lines().filter(is_new);
         for line in history {
@@ -353,7 +350,7 @@ impl Log {
         path.file_name().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// What the note says that an earlier start has left, if there is one.
+    /// Reads the damage file of an earlier run, if there is one.
     pub(super) fn read_note(&mut self) -> Result<Option<Noted>, DiskError> {
         let path = self.folder.join(NOTE);
         let Some(note) = read_whole(&*self.disk, &path, NOTE_BYTES_MAX)? else { return Ok(None) };
@@ -371,7 +368,7 @@ impl Log {
         }))
     }
 
-    /// Looks again at what was damaged when the log was last open.
+    /// Rechecks the segments that were damaged when the log was last open.
     pub(super) fn look_again(&mut self, noted: &Noted) -> Result<(), OpenError> {
         let bases: Vec<i64> = self.segments().map(|(base, _)| base).collect();
         for base in bases {
@@ -392,12 +389,12 @@ impl Log {
     }
 }
 
-/// Where an earlier start has met damage.
+/// Where an earlier run found damage.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Noted {
     Segments {
         segments: BTreeSet<i64>,
-        /// The note also tells of damage in segments that are gone.
+        /// The file also lists damage in removed segments.
         has_history: bool,
     },
     Somewhere,

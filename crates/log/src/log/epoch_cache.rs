@@ -1,4 +1,4 @@
-//! Which leader epoch begins where: `leader-epoch-checkpoint`.
+//! The leader epoch cache: the start offset of each epoch, as in `leader-epoch-checkpoint`.
 
 use crate::error::EpochEnd;
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
@@ -38,8 +38,8 @@ impl EpochCache {
         self.entries.last().map(|entry| LeaderEpoch(entry.epoch))
     }
 
-    /// Notes that an epoch begins at an offset, unless it is the latest one already. What
-    /// contradicts it is dropped. Returns whether anything changed.
+    /// Records that an epoch begins at an offset, unless it is already the latest one. Drops conflicting entries.
+    /// Returns whether anything changed.
     pub fn assign(&mut self, epoch: i32, start: i64) -> bool {
         if epoch < 0 || start < 0 {
             return false;
@@ -52,21 +52,21 @@ impl EpochCache {
         true
     }
 
-    /// Drops epochs that begin behind the end: one that begins at it has no records yet. Returns whether
-    /// anything changed.
+    /// Drops epochs that begin after `end`. One that begins at `end` is kept, because it just has no records yet.
+    /// Returns whether anything changed.
     pub fn truncate_behind_end(&mut self, end: EndOffset) -> bool {
         self.truncate_from_end(EndOffset(end.0.saturating_add(1)))
     }
 
-    /// Drops epochs that begin at or behind the end. Returns whether anything changed.
+    /// Drops epochs that begin at or after `end`. Returns whether anything changed.
     pub fn truncate_from_end(&mut self, end: EndOffset) -> bool {
         let before = self.entries.len();
         self.entries.retain(|entry| entry.start < end.0);
         self.entries.len() != before
     }
 
-    /// Lets the epoch of the first offset begin there, and drops those before. Returns whether
-    /// anything changed.
+    /// Moves the start of the epoch that contains `start` up to it, and drops earlier epochs. Returns whether anything
+    /// changed.
     pub fn truncate_from_start(&mut self, start: Offset) -> bool {
         let passed = self.entries.partition_point(|entry| entry.start <= start.0);
         let Some(last_passed) = passed.checked_sub(1) else { return false };
@@ -85,14 +85,14 @@ impl EpochCache {
         self.entries.get(passed.checked_sub(1)?).map(|entry| LeaderEpoch(entry.epoch))
     }
 
-    /// Where the next epoch behind an offset begins.
+    /// The start offset of the next epoch after an offset.
     pub fn next_start(&self, offset: Offset) -> Option<i64> {
         let passed = self.entries.partition_point(|entry| entry.start <= offset.0);
         self.entries.get(passed).map(|next| next.start)
     }
 
-    /// The largest epoch at or below the one asked for, and where the next one begins. Before the
-    /// first epoch: the one asked for, and where the first begins. `None` above the latest.
+    /// The largest epoch at or below the requested one, and the start of the next epoch. Below the first epoch, returns
+    /// the requested epoch and the start of the first. `None` above the latest epoch.
     pub fn end_of(&self, epoch: LeaderEpoch, log_end: EndOffset) -> Option<EpochEnd> {
         if epoch.0 < 0 {
             return None;

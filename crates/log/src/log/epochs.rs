@@ -1,10 +1,8 @@
-//! Which epochs begin where, as a log is opened: by the file, as far as the batches do not say
-//! otherwise.
+//! Loads the leader epochs when a log is opened: from the checkpoint file, unless the batches contradict it.
 //!
-//! `leader-epoch-checkpoint` has no checksum, and neither has the epoch in a batch's header. Where they
-//! disagree about where an epoch begins the batches win: a file that was wrong would make intact
-//! batches look damaged. An epoch that only one batch speaks of, at the very end of the log, is left
-//! to [`verified`](super::verified).
+//! Neither `leader-epoch-checkpoint` nor the epoch in a batch header has a checksum. If they disagree about an epoch's
+//! start, the batches win, because a wrong file would make intact batches look damaged. An epoch that appears only in
+//! the log's last batch is left to [`verified`](super::verified).
 
 use super::damage::Behind;
 use super::epoch_cache::EpochCache;
@@ -46,8 +44,8 @@ impl Log {
         self.quarantine(base, &flaw, Behind::NOTHING);
     }
 
-    /// Checks that [`Log::epoch_end`] may be believed for an epoch. If damage has taken all batches of the epoch, the log may not
-    /// know it. A sound copy then seems to diverge.
+    /// Checks that [`Log::epoch_end`] can be trusted for an epoch. If all batches of the epoch are damaged, the log may
+    /// not know it, and a healthy replica would seem to diverge.
     ///
     /// # Errors
     /// The log lacks the epoch, and is damaged where the epoch would end.
@@ -58,7 +56,7 @@ impl Log {
         self.sound_until(Offset(known.end.0.saturating_sub(1))).map(drop)
     }
 
-    /// Reads the epochs, and returns a copy. `None` if the file is missing or makes no sense.
+    /// Reads the epoch checkpoint, and returns a copy. `None` if the file is missing or malformed.
     pub(super) fn load_epochs(&mut self) -> Result<Option<EpochCache>, OpenError> {
         let path = self.folder.join(EPOCHS);
         let Some(bytes) = read_whole(&*self.disk, &path, checkpoint::FILE_BYTES_MAX)? else {
@@ -71,12 +69,12 @@ impl Log {
         Ok(stored)
     }
 
-    /// Asks the batches before an offset for their epochs; those from there on are known.
+    /// Rebuilds the epochs before `known_from` from the batches. Later epochs are already known.
     fn rebuild_epochs(&mut self, known_from: i64) {
         let mut epochs = EpochCache::default();
         let bases: Vec<i64> = self.segments().map(|(base, _)| base).collect();
         for base in bases.into_iter().filter(|base| *base < known_from) {
-            // Where a segment is damaged, what is readable of it counts.
+            // In a damaged segment, use the readable batches.
             let _ = self.walk(base, 0, |batch, _| {
                 if batch.head.base >= known_from {
                     return Ok(Walk::Stop);
@@ -94,7 +92,8 @@ impl Log {
 
     /// Brings the epochs in line with the log's batches. `stored` are those of the file.
     pub(super) fn settle_epochs(&mut self, stored: Option<EpochCache>) -> Result<(), OpenError> {
-        // The file may have been written after records were deleted, and that be forgotten.
+        // The file may start after the log start, if it was written after a deletion of records that a crash then
+        // undid.
         let first = self.epochs.entries().first().map(|first| first.start);
         let front_missing = first.is_some_and(|first| first > self.log_start.0);
         let mut is_anew = stored.is_none() || front_missing;
@@ -123,8 +122,8 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the epochs that only the batches have told. Otherwise later damage to a batch would take its epoch along, and
-    /// an idle log would stay so for ever.
+    /// Writes the epochs that so far only the batches record. Otherwise later damage to a batch would lose its epoch
+    /// too, and an idle log would never write them.
     fn complete_epochs_file(&mut self, mut stored: EpochCache) -> Result<(), DiskError> {
         stored.truncate_behind_end(self.log_end);
         stored.truncate_from_start(self.log_start);
@@ -136,8 +135,8 @@ impl Log {
             .or_else(|error| if error.lacks_only_room() { Ok(()) } else { Err(error) })
     }
 
-    /// Whether each epoch begins with the first batch of it, and the last two batches are of the last
-    /// one that has records.
+    /// Whether each epoch starts at its first batch, and the last two batches belong to the last epoch that has
+    /// records.
     fn epochs_fit(&self) -> Result<bool, DiskError> {
         let mut ends = self.epochs.entries().iter().skip(1).map(|next| next.start);
         for entry in self.epochs.entries() {
@@ -145,7 +144,7 @@ impl Log {
             let Some(first) = self.head_at(entry.start)?.filter(|head| head.magic == 2) else {
                 continue;
             };
-            // Compaction may have left nothing of it.
+            // Compaction may have removed all batches of this epoch.
             if first.base >= end {
                 continue;
             }
@@ -154,7 +153,8 @@ impl Log {
             let before = self.head_before(entry.start)?;
             let is_first = before.is_none_or(|before| before.epoch < entry.epoch);
             let fits = first.epoch == entry.epoch && begins_there && is_first;
-            // A batch that stands out among its neighbours is wrong itself, and is met as such.
+            // If a batch's epoch conflicts with its neighbours, the batch is wrong rather than the file, and is
+            // detected as damage later.
             if !fits && self.is_in_order(&first)? && self.is_in_order(&before.unwrap_or(first))? {
                 return Ok(false);
             }
@@ -167,8 +167,8 @@ impl Log {
         Ok(last.magic != 2 || of_last(last) || before.is_none_or(|one| one.epoch != last.epoch))
     }
 
-    /// Whether a batch's epoch lies between those of its neighbours; of the last batch, whether the
-    /// file knows as high a one.
+    /// Whether a batch's epoch lies between those of its neighbours. For the last batch, the file's latest epoch is the
+    /// upper bound.
     fn is_in_order(&self, head: &Head) -> Result<bool, DiskError> {
         let epoch_of =
             |head: Option<Head>| head.filter(|head| head.magic == 2).map(|head| head.epoch);

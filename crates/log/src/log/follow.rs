@@ -1,7 +1,7 @@
-//! Appending what a leader has sent.
+//! A follower's appends of fetched batches.
 //!
-//! A follower keeps offsets, epochs and bytes as they come. The checksum of a batch covers neither its
-//! offsets nor its epoch, and later truncations go by both, so they are checked here.
+//! A follower keeps offsets, epochs and bytes unchanged. A batch's checksum covers neither its offsets nor its epoch,
+//! and later truncations depend on both, so they are checked here.
 
 use super::Log;
 use super::append_rules::{Checked, PlacedBatch};
@@ -13,13 +13,13 @@ use headwater_types::{EndOffset, LeaderEpoch, Offset};
 impl Log {
     /// Appends batches that were fetched from the leader of an epoch, keeping their offsets and epochs.
     ///
-    /// Batches from the first one of a newer epoch on are left out: the follower must learn of that epoch
-    /// and truncate by it before it takes them (KAFKA-18723). An empty log begins with the first batch,
-    /// also where that begins in front of the log's start. Where the log ends within an empty batch that
-    /// stands for compacted ones, the rest of that batch is appended.
+    /// The first batch of a newer epoch and all later batches are skipped, because the follower must first learn of
+    /// that epoch and truncate accordingly (KAFKA-18723). An empty log starts at the first batch, even if that begins
+    /// before the log start offset. If the log ends inside an empty placeholder batch from compaction, the rest of that
+    /// batch is appended.
     ///
-    /// The batches may become several segments. If one cannot be appended, those in front of it may be in
-    /// the log: go on at [`log_end`](Self::log_end).
+    /// The batches may span several segments. After an error, earlier batches may already be in the log, so continue
+    /// from [`log_end`](Self::log_end).
     ///
     /// # Errors
     /// When the batches do not continue the log, or a file cannot be written.
@@ -41,14 +41,14 @@ impl Log {
             })?;
         }
         let appended = self.append_set(&placed, now_ms);
-        // Also after an error: the records in front of the start are deleted.
+        // Restore the log start even after an error, because the records before it are deleted.
         if self.log_start < start {
             self.move_start(start);
         }
         Ok(Appended { log_start: self.log_start, ..appended? })
     }
 
-    /// Appends placed batches, as many segments as they take.
+    /// Appends batches that already have offsets, across as many segments as needed.
     fn append_set(&mut self, placed: &[PlacedBatch], now_ms: i64) -> Result<Appended, FollowError> {
         let mut appended = self.nothing_appended();
         let mut rest = placed;
@@ -69,7 +69,7 @@ impl Log {
         Ok(appended)
     }
 
-    /// Appends batches that a leader has placed, whatever its epoch.
+    /// Appends batches with a leader's offsets, regardless of their epoch.
     ///
     /// # Errors
     /// As [`append_fetched`](Self::append_fetched).
@@ -112,7 +112,7 @@ impl Log {
         Ok(placed)
     }
 
-    /// How many of the batches a segment may take together: at least one, however large.
+    /// How many of the batches fit into one segment: at least one, however large it is.
     fn segment_takes(&self, batches: &[PlacedBatch]) -> usize {
         let mut left = self.config.segment_bytes as usize;
         let fitting = batches.iter().take_while(|batch| {
@@ -124,8 +124,7 @@ impl Log {
     }
 }
 
-/// What is behind an offset of an empty batch that stands for others. Compaction gives replicas different
-/// ones of them.
+/// The part of an empty placeholder batch from `end` on. Replicas compact independently, so their placeholders differ.
 fn rest_of(batch: &PlacedBatch, end: EndOffset) -> Result<PlacedBatch, AppendError> {
     let head = &batch.head;
     let gap = || AppendError::OffsetGap { expected: end, found: Offset(head.base) };

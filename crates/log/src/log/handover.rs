@@ -1,18 +1,17 @@
-//! A copy of a log takes the place of the log: what is not in its records is handed over.
+//! When a future replica replaces a log, it takes over the state that is not in the records.
 
 use super::Log;
 use crate::error::OpenError;
 
 impl Log {
-    /// Makes this log, into which all records of `from` were copied, remember what that one does
-    /// beside them: its first offset, its epochs, and its producers, also those whose records are
-    /// gone. Nothing of it is durable before [`close_clean`](Self::close_clean).
+    /// Takes over the log start offset, the epochs and the producer state of `from`, including producers whose records
+    /// are gone. All records must already be copied. Nothing is durable before [`close_clean`](Self::close_clean).
     ///
     /// # Errors
     /// When it does not end where `from` does, or a file cannot be written.
     pub(crate) fn take_over(&mut self, from: &Log, now_ms: i64) -> Result<(), OpenError> {
         if self.log_end < from.log_end && from.log_end.0 <= from.log_start.0 {
-            // There was nothing to copy, and nothing that was copied is left.
+            // The source has no records left, so restart the copy at the source's end.
             self.restart_at(from.log_end.next(), now_ms)?;
         }
         if self.log_end != from.log_end {
@@ -20,7 +19,7 @@ impl Log {
             return Err(OpenError::Damaged { file: self.folder.clone(), problem });
         }
         if self.active.is_none() {
-            // Without a segment nothing would say where the log goes on.
+            // Create a segment, because its name records the offset at which the log continues.
             self.begin_segment(self.log_end.0, now_ms)?;
         }
         self.log_start = self.log_start.max(from.log_start);

@@ -1,20 +1,19 @@
-//! The header of a batch as the log needs it: any of Kafka's formats, from bytes that may be
-//! anything.
+//! Parses the batch header fields that the log needs, in any of Kafka's formats and from untrusted bytes.
 
 use crc_fast::{CrcAlgorithm, Digest};
 
 /// Bytes of a v2 batch up to its first record.
 pub(crate) const HEAD_BYTES: usize = 61;
-/// Bytes in front of what the length field counts: base offset and the length itself.
+/// The bytes that the length field does not count: the base offset and the length itself.
 pub(crate) const PREFIX_BYTES: usize = 12;
-/// Where the bytes that the leader does not change begin (the format byte).
+/// The position of the magic byte, where the bytes that the leader leaves unchanged begin.
 pub(crate) const PLACED_BYTES: usize = 16;
-/// What the CRC of a v2 batch does not cover.
+/// The number of leading bytes that a v2 batch's CRC does not cover.
 const UNCHECKED_BYTES: usize = 21;
 /// The smallest message of the old formats.
 const LEGACY_BYTES_MIN: usize = 26;
 
-/// Stands where there is no timestamp.
+/// The value for a missing timestamp.
 pub(crate) const NO_TIMESTAMP: i64 = -1;
 
 /// Codec bits of the attributes.
@@ -24,14 +23,14 @@ const TRANSACTIONAL: i16 = 0x10;
 const CONTROL: i16 = 0x20;
 const DELETE_HORIZON: i16 = 0x40;
 
-/// What a batch says of itself.
+/// A parsed batch header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
     /// Offset of the first record (old formats: of the last).
     pub base: i64,
     /// Offset of the last record; `>= base`.
     pub last: i64,
-    /// Bytes in all; `>= PREFIX_BYTES`.
+    /// The total size in bytes; `>= PREFIX_BYTES`.
     pub size: usize,
     /// Epoch of the leader that appended it, or -1.
     pub epoch: i32,
@@ -56,7 +55,7 @@ pub(crate) struct Head {
 }
 
 impl Head {
-    /// Reads a header; `None` when the bytes are none (or too few of them).
+    /// Parses a header; `None` if the bytes are invalid or too short.
     pub fn parse(bytes: &[u8]) -> Option<Self> {
         let base = i64_at(bytes, 0)?;
         let size = usize::try_from(i32_at(bytes, 8)?).ok()?.checked_add(PREFIX_BYTES)?;
@@ -131,11 +130,11 @@ impl Head {
         self.unindexed_timestamp().unwrap_or(self.max_timestamp)
     }
 
-    /// The first record's timestamp, where the header names no largest one. Some producers leave it
-    /// out, and earlier versions of this broker stored that. Time indexes pass over such batches.
+    /// The first record's timestamp, if the header has no largest timestamp. Some producers omit it, and earlier
+    /// versions of this broker stored such batches unchanged. Time indexes skip them.
     ///
-    /// A largest timestamp below the base timestamp is a right one: later records may be older than the
-    /// first, and compaction may have removed the youngest.
+    /// A largest timestamp below the base timestamp is valid: later records may be older than the first, and compaction
+    /// may have removed the newest.
     pub fn unindexed_timestamp(&self) -> Option<i64> {
         let base_is_a_record_s = !self.has_log_append_time() && self.delete_horizon_ms().is_none();
         let lacks = base_is_a_record_s && self.count > 0 && self.max_timestamp == NO_TIMESTAMP;
@@ -147,7 +146,7 @@ impl Head {
         (self.attributes & DELETE_HORIZON != 0).then_some(self.base_timestamp)
     }
 
-    /// Sequence of the last record; sequences wrap to 0 behind `i32::MAX`.
+    /// The sequence number of the last record. It wraps to 0 after `i32::MAX`.
     pub fn last_sequence(&self) -> i32 {
         if self.base_sequence < 0 {
             return -1;

@@ -1,8 +1,8 @@
 //! A producer's last five batches, found in the log.
 //!
-//! A producer snapshot holds only the newest batch. After a restart a producer with five requests
-//! in flight may repeat an older one, and must get the offset that it had. So when a batch seems out
-//! of order and the producer came from a snapshot, the log itself is asked, once a producer.
+//! A producer snapshot holds only the newest batch. After a restart, a producer with five requests in flight may retry
+//! an older one, and must get its original offset. So if a batch seems out of order and the producer's state came from
+//! a snapshot, the log is searched, once per producer.
 
 use super::Log;
 use super::producer_state::{BATCHES_MAX, KnownBatch};
@@ -10,11 +10,11 @@ use super::read::Walk;
 use crate::error::ReadError;
 use std::collections::VecDeque;
 
-/// Log bytes looked through before a producer's newest batch.
+/// The most log bytes to search for a producer's earlier batches.
 const SEARCHED_BYTES_MAX: u64 = 64 << 20;
 
 impl Log {
-    /// Completes what is known of a producer. Returns whether anything new is known.
+    /// Loads a producer's earlier batches from the log. Returns whether any were found.
     pub(super) fn learn_history(&mut self, producer: i64) -> bool {
         let Some(entry) = self.producers.get(producer).filter(|entry| entry.history_unknown) else {
             return false;
@@ -29,7 +29,7 @@ impl Log {
         found
     }
 
-    /// The producer's batches before one, oldest first, at most as many as are remembered.
+    /// The producer's batches that precede `before`, oldest first, up to the number that the producer state keeps.
     fn find_batches(
         &self,
         producer: i64,
@@ -69,7 +69,7 @@ impl Log {
             _ => 0,
         };
         let mut found = VecDeque::new();
-        // A walk checks each batch. With a damaged sequence a new batch could pass for a repeat.
+        // `walk` verifies each batch, because a corrupt sequence number could make a new batch look like a duplicate.
         self.walk(base, from, |batch, _| {
             let head = &batch.head;
             if head.base >= before.first.0 {

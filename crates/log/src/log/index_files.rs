@@ -14,9 +14,9 @@ use std::sync::Arc;
 /// How the indexes of a segment end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IndexEnd {
-    /// More is to come.
+    /// The segment is still active.
     Open,
-    /// With the largest timestamp: the segment is closed.
+    /// The segment is closed, so its time index ends with its largest timestamp.
     Closed,
 }
 
@@ -66,7 +66,7 @@ impl Log {
             self.write_index(base, FileKind::OffsetIndex, &offsets, offsets_at)?,
         ];
         if written.aborted == 0 {
-            // There may be one from before a truncation.
+            // Remove any transaction index left from before a truncation.
             for kind in [FileKind::TxnIndex, FileKind::TxnChecksum] {
                 self.disk.run(&DiskTask::Unlink(self.path(base, kind)))?;
             }
@@ -81,7 +81,7 @@ impl Log {
         Ok(files)
     }
 
-    /// Whether the folder has a file.
+    /// Whether the file exists in the log's directory.
     pub(super) fn has_file(&self, base: i64, kind: FileKind) -> Result<bool, DiskError> {
         match self.disk.open(&self.path(base, kind), OpenMode::Read) {
             Err(error) if error.is_not_found() => Ok(false),

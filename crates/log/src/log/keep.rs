@@ -1,4 +1,4 @@
-//! Copies records that are about to be cut, so that an operator can still read them.
+//! Copies records that are about to be truncated, so that an operator can still read them.
 
 use super::Log;
 use super::names::{FileKind, file_path};
@@ -10,9 +10,9 @@ use headwater_types::{EndOffset, Offset};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-/// Bytes of one copy. The partition waits while they are written.
+/// The maximum size of one copy. The partition is blocked while it is written.
 const KEPT_BYTES_MAX: u64 = 256 << 20;
-/// A copy leaves this part of the disk free: one of so many.
+/// A copy leaves 1/`ROOM_LEFT` of the disk free.
 const ROOM_LEFT: u64 = 50;
 /// Bytes that are copied at once.
 const PIECE_BYTES: u64 = 1 << 20;
@@ -23,7 +23,7 @@ const PIECE_BYTES: u64 = 1 << 20;
 pub struct KeptRecords {
     /// The copy, in the format of a segment.
     pub file: PathBuf,
-    /// Where the copied records end. A bound or damage may keep it before the log's end.
+    /// The end offset of the copy. A size limit or damage may stop it before the log end.
     pub end: EndOffset,
 }
 
@@ -36,9 +36,10 @@ impl KeptRecords {
 }
 
 impl Log {
-    /// Durably copies the batches from an offset on into a new folder `topic-partition.id-cut` beside the log. It copies at most
-    /// 256 MiB, and does not fill the disk. [`LogFolder::remove_deleted_after`](crate::LogFolder::remove_deleted_after) removes
-    /// the folder after seven days.
+    /// Durably copies the batches from an offset on into a new directory `topic-partition.id-cut` next to the log. It
+    /// copies at most 256 MiB, and does not fill the disk.
+    /// [`LogFolder::remove_deleted_after`](crate::LogFolder::remove_deleted_after) removes the directory after seven
+    /// days.
     ///
     /// # Errors
     /// No batch can be read or has room, or the copy cannot be written.
@@ -48,7 +49,7 @@ impl Log {
             if let ReadError::Disk(error) = error {
                 self.report_failed_sync(error);
             }
-            // If this fails too, the folder expires like any other.
+            // If this fails too, the directory expires like any other copy.
             let _ = self.disk.run(&DiskTask::RemoveFolder(folder.clone()));
         })
     }

@@ -1,4 +1,4 @@
-//! What a log notes when its broker begins to lead it.
+//! Records the new leader epoch when the broker becomes the log's leader.
 
 use super::Log;
 use crate::error::LeadError;
@@ -23,7 +23,7 @@ impl Log {
             return Err(LeadError::OlderEpoch { epoch, latest });
         }
         self.epochs_dirty |= self.epochs.assign(epoch.0, self.log_end.0);
-        // The folder of a log without files is created with its first records, and the epochs in it.
+        // A log without files gets its directory and its epoch checkpoint with the first append.
         if self.active.is_some() {
             self.write_epochs()?;
         }
@@ -33,7 +33,7 @@ impl Log {
     /// Notes that an epoch begins at the end of the log.
     #[deprecated(note = "use `begin_leadership`, which tells of an epoch that is too old")]
     pub fn begin_epoch(&mut self, epoch: LeaderEpoch) {
-        // As ever, the next sync writes what could not be written now.
+        // Ignore errors, because the next sync retries the write.
         let _ = self.begin_leadership(epoch);
     }
 }

@@ -16,8 +16,8 @@ use headwater_types::{EndOffset, LeaderEpoch, Offset};
 pub(crate) const INDEX_BYTES_MAX: u64 = 1 << 30;
 
 impl Log {
-    /// The first record with a timestamp of at least `timestamp_ms`, below `upper`. Damaged records are
-    /// passed over: nobody could read them.
+    /// The first record with a timestamp of at least `timestamp_ms`, below `upper`. Skips damaged records, because no
+    /// consumer could read them.
     ///
     /// # Errors
     /// When the files cannot be read.
@@ -38,7 +38,7 @@ impl Log {
                 return Ok(Some(found).filter(|found| upper.covers(found.offset)));
             }
         }
-        // It may be behind what can be read.
+        // The record may be in the damaged tail.
         match self.check_tail() {
             Err(damage) if upper.covers(damage.offset) => Err(ReadError::Damaged(damage)),
             _ => Ok(None),
@@ -119,15 +119,15 @@ impl Log {
         Ok(largest)
     }
 
-    /// The timestamp of a segment's last batch where the time index has passed over that, or -1. No
-    /// other such batch is much younger.
+    /// The timestamp of a segment's last batch if the time index skipped that batch, or -1. No other skipped batch is
+    /// much newer.
     fn unindexed_timestamp(&self, base: i64) -> Result<i64, ReadError> {
         let last = Offset(self.segment_end(base).0.saturating_sub(1));
         let unindexed = self.find(base, last)?.and_then(|batch| batch.head.unindexed_timestamp());
         Ok(unindexed.unwrap_or(-1))
     }
 
-    /// The last entry of a closed segment's time index, if it says what the batch that it names says.
+    /// The last entry of a closed segment's time index, if it matches the batch that it points to.
     fn last_time_entry(&self, base: i64) -> Result<Option<Entry>, ReadError> {
         let Some(entry) = self.time_entry(base, |_| true) else { return Ok(None) };
         let offset = Offset(base.saturating_add(i64::from(entry.relative)));
@@ -139,13 +139,13 @@ impl Log {
         Ok(batch.filter(is_its).map(|_| entry))
     }
 
-    /// The first record of a segment whose timestamp is wanted: one that is at least something.
+    /// The first record of a segment whose timestamp satisfies `wanted`, which must test a lower bound.
     fn find_timestamp(
         &self,
         base: i64,
         wanted: impl Fn(i64) -> bool,
     ) -> Result<Option<TimestampedOffset>, ReadError> {
-        // Nothing up to that offset is wanted; the walk begins with the batch that holds it.
+        // No record up to the index entry's offset matches, so start at the batch that holds it.
         let from = match self.time_entry_before(base, &wanted) {
             Some(entry) => {
                 let offset = Offset(base.saturating_add(i64::from(entry.relative)));
@@ -157,7 +157,7 @@ impl Log {
         self.walk(base, from, |batch, scanner| {
             let head = &batch.head;
             let may_have = wanted(head.max_timestamp) || head.unindexed_timestamp().is_some();
-            // Of a compacted log a batch may be there without its records.
+            // A compacted log may have batches without records.
             if head.count > 0 && head.last >= self.log_start.0 && may_have {
                 found = self.find_in_batch(batch, scanner, &wanted)?;
             }
@@ -189,7 +189,7 @@ impl Log {
         if head.has_log_append_time() {
             return Ok(Some(answer(head.base, head.max_timestamp)));
         }
-        // What cannot be looked into is taken as a whole: consumers read batches anyway.
+        // If the records cannot be decoded, use the batch's first offset, because consumers read whole batches anyway.
         let Ok(records) = record_times(Bytes::from(scanner.read(batch)?)) else {
             let timestamp = head.largest_timestamp();
             return Ok(wanted(timestamp).then(|| answer(head.base, timestamp)));

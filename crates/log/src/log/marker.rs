@@ -3,17 +3,17 @@
 use super::head::{HEAD_BYTES, i16_at, i32_at};
 use super::varint::{take_bytes, take_varint};
 
-/// What a control record says.
+/// A parsed control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Marker {
-    /// 0 abort, 1 commit, others concern no producer.
+    /// 0 for abort, 1 for commit. Other types do not affect producer state.
     pub kind: i16,
     /// Epoch of the coordinator that wrote it, or -1.
     pub coordinator_epoch: i32,
 }
 
 impl Marker {
-    /// Reads it from a whole control batch; `None` when there is no record or it makes no sense.
+    /// Parses a whole control batch; `None` if its record is missing or malformed.
     pub fn parse(batch: &[u8]) -> Option<Self> {
         let mut rest = batch.get(HEAD_BYTES..)?;
         let _length = take_varint(&mut rest)?;

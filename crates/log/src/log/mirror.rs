@@ -1,4 +1,4 @@
-//! A log whose leader copies it from another cluster, and the end of that.
+//! Support for a log that its leader mirrors from another cluster, and for stopping the mirror.
 //!
 //! Such a log has only the source's epochs. The first epoch of its own begins at the *stop offset*.
 
@@ -10,8 +10,8 @@ use headwater_types::{EndOffset, LeaderEpoch, Offset};
 
 #[doc(hidden)]
 impl Log {
-    /// Takes the place of [`begin_leadership`](Self::begin_leadership). No epoch begins, and one without records is dropped,
-    /// because the log would refuse the source's batches behind it.
+    /// Replaces [`begin_leadership`](Self::begin_leadership) while mirroring. It begins no epoch, and drops an epoch
+    /// without records, because the log would reject the source's batches after it.
     ///
     /// # Errors
     /// The log has a later epoch.
@@ -33,7 +33,7 @@ impl Log {
         self.active.as_ref().map(|active| active.modified_ms)
     }
 
-    /// Whether all batches from an offset on are placeholders. Deleted records are none.
+    /// Whether all batches from an offset on are placeholders. Deleted records do not count as placeholders.
     ///
     /// # Errors
     /// The files cannot be read.
@@ -63,7 +63,7 @@ impl Log {
         self.producers.forget_before(stop.0, ids_end);
     }
 
-    /// It is the log's start if retention has passed it.
+    /// The offset at which mirroring stopped, or the log start if retention has passed it.
     fn stop_offset(&self, stop_epoch: LeaderEpoch) -> EndOffset {
         let before = LeaderEpoch(stop_epoch.0.saturating_sub(1));
         self.epoch_end(before).map_or(self.log_end, |known| known.end)

@@ -1,9 +1,9 @@
 //! The log of one partition.
 //!
-//! [`Log`] is the whole state; what it does stands in one file each: [`open`], [`recovery`],
-//! [`resume`] and [`epochs`], [`append`], [`follow`], [`lead`], [`mirror`], [`read`], [`lookup`], [`verified`], [`damage`],
-//! [`resync`] and [`scrub`], [`sync`], [`roll`], [`retention`], [`truncate`], [`clean`], [`tiering`]. The formats of its files:
-//! [`offset_index`], [`time_index`], [`txn_index`], [`producer_state`], [`epoch_cache`], [`coverage`].
+//! [`Log`] holds all state, and each operation has its own file: [`open`], [`recovery`], [`resume`] and [`epochs`],
+//! [`append`], [`follow`], [`lead`], [`mirror`], [`read`], [`lookup`], [`verified`], [`damage`], [`resync`] and
+//! [`scrub`], [`sync`], [`roll`], [`retention`], [`truncate`], [`clean`], [`tiering`]. The file formats are in
+//! [`offset_index`], [`time_index`], [`txn_index`], [`producer_state`], [`epoch_cache`] and [`coverage`].
 
 mod aborted;
 mod append;
@@ -118,7 +118,7 @@ pub struct Log {
     /// `log_start <= log_end`.
     log_start: Offset,
     log_end: EndOffset,
-    /// Where the log ended when it was opened, or after a later cut. It is never above `log_end`.
+    /// The log end when the log was opened, lowered by later truncations. It is never above `log_end`.
     end_at_open: EndOffset,
     producers: Producers,
     refused: Refused,
@@ -128,24 +128,24 @@ pub struct Log {
     /// See [`Log::epoch_before_start`].
     epoch_before_start: Option<LeaderEpoch>,
     sync: SyncState,
-    /// What opening it took, after a crash.
+    /// The summary of the recovery, if the log was opened after a crash.
     recovered: Option<Recovered>,
-    /// Why nothing more is written.
+    /// The error that took the log offline.
     failure: Option<DiskError>,
-    /// Files of removed segments, and when they are to go.
+    /// The files of removed segments, each with the time at which to delete it.
     removed: Vec<(i64, PathBuf)>,
     /// The last removal of a segment is not durable yet.
     removal_unsynced: bool,
-    /// Counts removals, for a compaction that has the removed segments in mind.
+    /// Counts segment removals, so that a running compaction can detect that it is outdated.
     removals: Arc<AtomicU64>,
-    /// The compaction under way.
+    /// The running compaction.
     cleaning: Weak<()>,
-    /// The removal of a segment under way. The journal may say already that the log starts behind that
-    /// segment, so nothing may give other records to its name.
+    /// The segment removal in progress. The journal may already record that the log starts after that segment, so its
+    /// name must not be reused for other records.
     removing: Weak<()>,
-    /// A compacted segment on its way into the log.
+    /// A compacted segment that is being swapped in.
     swap: Option<Arc<clean::Swap>>,
-    /// The segments whose log files have their preliminary names still.
+    /// The segments whose log files still have their `.swap` names.
     under_swap_name: Vec<i64>,
     /// Everything before it was compacted.
     cleaned_to: Offset,
@@ -153,15 +153,15 @@ pub struct Log {
     coverage: Option<Coverage>,
     quarantine: Quarantine,
     cursors: Cursors,
-    /// Shared by the logs of a folder.
+    /// Shared by all logs of a log directory.
     tail_budget: Arc<TailBudget>,
-    /// The folder's, for a log that is in one.
+    /// The log directory's journal, if the log belongs to a `LogFolder`.
     journal: Option<Arc<Journal>>,
-    /// That of the folder in which a copy for a move lies. It takes no records, but it learns of a failed sync.
+    /// For a future replica, the journal of its log directory. It gets no records, but is notified of failed syncs.
     journal_beside: Option<Arc<Journal>>,
 }
 
-/// What a check of the files looks at besides.
+/// Internals that the `check` module needs.
 pub(crate) mod parts {
     pub(crate) use super::coverage::Coverage;
     pub(crate) use super::epoch_cache::EpochCache;
@@ -180,17 +180,17 @@ impl Log {
         self.log_start
     }
 
-    /// End of what was written.
+    /// The log end offset.
     pub fn log_end(&self) -> EndOffset {
         self.log_end
     }
 
-    /// What opening it took, where it was not stopped cleanly and had anything to check.
+    /// The summary of the recovery, if the log was not shut down cleanly and had data to check.
     pub fn recovered(&self) -> Option<Recovered> {
         self.recovered
     }
 
-    /// Why nothing can be appended any more, if that is so.
+    /// The error that took the log offline, if any.
     pub fn failure(&self) -> Option<&DiskError> {
         self.failure.as_ref()
     }
@@ -234,14 +234,15 @@ impl Log {
         self.producers.oldest_open()
     }
 
-    /// The last stable offset: the high watermark, or the start of the first transaction before it
-    /// that is open, or whose end is not committed.
+    /// The last stable offset: the high watermark, or the start of the earliest transaction before it that is still
+    /// open or whose marker is not below the high watermark yet.
     pub fn last_stable(&self, high_watermark: EndOffset) -> EndOffset {
-        // A transaction may begin before what is left of the log.
+        // A transaction may begin before the log start offset.
         self.producers.last_stable(high_watermark).max(self.log_start.as_end()).min(high_watermark)
     }
 
-    /// Tells the log a high watermark, so that it keeps no more of ended transactions than [`Log::last_stable`] needs.
+    /// Reports the high watermark, so that the log can drop the completed transactions that [`Log::last_stable`] no
+    /// longer needs.
     pub fn note_committed(&self, high_watermark: EndOffset) {
         self.producers.note_committed(high_watermark);
     }
@@ -256,7 +257,7 @@ impl Log {
         &self.config
     }
 
-    /// Whose log it is.
+    /// The log's topic and partition.
     pub fn identity(&self) -> &LogIdentity {
         &self.identity
     }
@@ -266,12 +267,12 @@ impl Log {
         &self.folder
     }
 
-    /// A failed sync of this copy is final for the folder of that journal.
+    /// Makes a failed sync of this future replica take the journal's log directory offline.
     pub(crate) fn lie_beside(&mut self, journal: &Arc<Journal>) {
         self.journal_beside = Some(Arc::clone(journal));
     }
 
-    /// Has the folder's journal take what it can of the log's syncs.
+    /// Lets the log's syncs use the log directory's journal where possible.
     pub(crate) fn use_journal(&mut self, journal: &Arc<Journal>) {
         journal.remember(&self.identity);
         self.journal = Some(Arc::clone(journal));
@@ -298,7 +299,7 @@ impl Log {
 
     /// Closes the active segment's file until it is needed again.
     fn release_handle(&mut self) {
-        // What was not synced needs its handle: another one might not see a failed write-back.
+        // Keep the handle while data is unsynced, because a new handle might not see a failed write-back.
         if !self.sync.is_dirty(self.log_end)
             && self.sync.in_flight.is_none()
             && let Some(active) = &mut self.active
@@ -318,7 +319,7 @@ impl Log {
         self.next_segment(base).map_or(self.log_end, EndOffset)
     }
 
-    /// The segment behind one.
+    /// The base offset of the next segment.
     fn next_segment(&self, base: i64) -> Option<i64> {
         let sealed = self.sealed.range((Bound::Excluded(base), Bound::Unbounded)).next();
         let active = self.active.as_ref().map(|active| active.base).filter(|next| *next > base);
@@ -339,14 +340,14 @@ impl Log {
         file_path(&self.folder, base, kind)
     }
 
-    /// Notes a failure after which the files are not known to hold what they should.
+    /// Takes the log offline after a failure that leaves its files in an unknown state.
     fn fail(&mut self, error: DiskError) -> DiskError {
         self.report_failed_sync(&error);
         self.failure.get_or_insert_with(|| error.clone());
         error
     }
 
-    /// If a sync has failed, the whole log folder fails, because names of other files may be lost with it.
+    /// A failed sync takes the whole log directory offline, because other files' directory entries may be lost too.
     fn report_failed_sync(&self, error: &DiskError) {
         self.journal.iter().chain(&self.journal_beside).for_each(|journal| journal.fail(error));
     }

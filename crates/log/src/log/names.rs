@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-/// What a file of a segment holds.
+/// The kinds of file that a segment has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum FileKind {
     Log,
@@ -31,11 +31,11 @@ impl FileKind {
     }
 }
 
-/// What marks a file that is on its way out.
+/// The suffix of a file that awaits deletion.
 const DELETED: &str = "deleted";
-/// What marks a file of a compacted segment that is being written.
+/// The suffix of a compacted segment's file while it is being written.
 const CLEANED: &str = "cleaned";
-/// What marks a file of a compacted segment that is complete and takes the place of others.
+/// The suffix of a complete compacted segment's file that is replacing others.
 const SWAP: &str = "swap";
 /// `leader-epoch-checkpoint`.
 pub(crate) const EPOCHS: &str = "leader-epoch-checkpoint";
@@ -47,17 +47,17 @@ pub(crate) fn file_path(folder: &Path, base: i64, kind: FileKind) -> PathBuf {
     folder.join(format!("{base:020}.{}", kind.extension()))
 }
 
-/// The path with `.deleted` behind it.
+/// The path with the suffix `.deleted`.
 pub(crate) fn deleted_path(path: &Path) -> PathBuf {
     with_suffix(path, DELETED)
 }
 
-/// The path with `.cleaned` behind it.
+/// The path with the suffix `.cleaned`.
 pub(crate) fn cleaned_path(path: &Path) -> PathBuf {
     with_suffix(path, CLEANED)
 }
 
-/// The path with `.swap` behind it.
+/// The path with the suffix `.swap`.
 pub(crate) fn swap_path(path: &Path) -> PathBuf {
     with_suffix(path, SWAP)
 }
@@ -69,12 +69,12 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// What a file's name says.
+/// A parsed file name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Name {
     /// A file of a segment, or a snapshot.
     Live { base: i64, kind: FileKind },
-    /// Left from a removal, a cleaning that was broken off, or a write that was.
+    /// Left over from a removal, or from an interrupted compaction or write.
     Leftover,
     /// A cleaned segment about to take the place of others (`.swap`).
     Swap { base: i64, kind: FileKind },

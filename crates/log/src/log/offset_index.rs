@@ -1,8 +1,7 @@
 //! `.index`: from offsets to positions, one entry every few kilobytes.
 //!
-//! An entry is 8 bytes: the last offset of what was appended, relative to the segment's base, and
-//! the position where that starts. Entries ascend in both. An index is a hint: whoever uses an
-//! entry checks the batch that it finds there.
+//! An entry is 8 bytes: the last offset of an append, relative to the segment's base, and the position where the append
+//! starts. Both ascend. An index is only a hint, so the reader checks the batch that an entry points to.
 
 use crate::disk::{DiskError, DiskFile};
 use std::ops::Range;
@@ -71,7 +70,7 @@ impl OffsetIndex {
         self.to_bytes_from(0)
     }
 
-    /// The bytes of the entries behind the first few.
+    /// Serialises the entries after the first `skipped`.
     pub fn to_bytes_from(&self, skipped: usize) -> Vec<u8> {
         self.entries.iter().skip(skipped).flat_map(|entry| entry.to_bytes()).collect()
     }
@@ -100,7 +99,7 @@ impl OffsetIndex {
         self.entries.get(behind.checked_sub(1)?).copied()
     }
 
-    /// The entries that lead into a range of positions.
+    /// The entries that point into a range of positions.
     pub fn within(&self, range: &Range<u64>) -> Vec<Entry> {
         let before = |entry: &Entry| u64::from(entry.position) < range.start;
         let skipped = self.entries.partition_point(before);
@@ -115,8 +114,8 @@ impl OffsetIndex {
     }
 }
 
-/// The last entry of a file for which `before` holds, found by halving. `before` must hold for a
-/// (possibly empty) front part of the entries.
+/// Binary-searches a file for the last entry for which `before` holds. `before` must hold for a (possibly empty) prefix
+/// of the entries.
 pub(crate) fn last_before(
     file: &dyn DiskFile,
     before: impl Fn(&Entry) -> bool,
@@ -125,10 +124,10 @@ pub(crate) fn last_before(
         .map(|found| found.as_ref().map(Entry::parse))
 }
 
-/// The entries of a file that lead into a range of positions.
+/// The entries of a file that point into a range of positions.
 pub(crate) fn within(file: &dyn DiskFile, range: &Range<u64>) -> Result<Vec<Entry>, DiskError> {
     let size = ENTRY_BYTES as u64;
-    // Entries before `low` lead to places before the range, those from `high` on do not.
+    // Entries before `low` point before the range, and those from `high` on do not.
     let (mut low, mut high) = (0, file.length()? / size);
     while low < high {
         let middle = low + (high - low) / 2;
@@ -155,7 +154,7 @@ pub(crate) fn within(file: &dyn DiskFile, range: &Range<u64>) -> Result<Vec<Entr
     }
 }
 
-/// Entries read at once when few are left to choose from.
+/// The binary search reads all remaining entries at once when at most this many are left.
 const CHUNKS_AT_ONCE: u64 = 64;
 
 /// As [`last_before`], for entries of any size.
@@ -164,7 +163,7 @@ pub(crate) fn last_chunk_before<const N: usize>(
     before: impl Fn(&[u8; N]) -> bool,
 ) -> Result<Option<[u8; N]>, DiskError> {
     let size = N as u64;
-    // Entries before `low` are known to be before, those from `high` on not to be.
+    // `before` holds for the entries before `low`, and not for those from `high` on.
     let (mut low, mut high) = (0, file.length()? / size);
     while high - low > CHUNKS_AT_ONCE {
         let middle = low + (high - low) / 2;
@@ -177,7 +176,7 @@ pub(crate) fn last_chunk_before<const N: usize>(
             high = middle;
         }
     }
-    // The one before `low` belongs to the choice.
+    // The entry before `low` is a candidate too.
     let from = low.saturating_sub(1);
     let mut bytes = vec![0; usize::try_from((high - from) * size).unwrap_or(0)];
     let read = file.read_at(&mut bytes, from * size)?;

@@ -1,8 +1,7 @@
-//! Opening a log: what is in its folder, and what to make of it.
+//! Opens a log from the files in its directory.
 //!
-//! After a clean stop only names, sizes and the ends of the segments are looked at. Otherwise
-//! the segments from the recovery point on are checked batch by batch (see [`recovery`]
-//! (super::recovery)).
+//! After a clean shutdown, only file names, sizes and the ends of the segments are checked. Otherwise the segments from
+//! the recovery point on are checked batch by batch (see `recovery.rs`).
 
 use super::clean::finish_swaps;
 use super::damage::Quarantine;
@@ -32,20 +31,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::{Arc, OnceLock, Weak};
 
-/// What is in a log's folder.
+/// The files in a log's directory.
 #[derive(Debug, Default)]
 pub(super) struct Inventory {
-    /// Size and time of change of each segment's log file, by base.
+    /// The size and modification time of each segment's log file, by base offset.
     pub logs: BTreeMap<i64, (u64, i64)>,
     /// Sizes of the other files.
     pub others: BTreeMap<(i64, FileKind), u64>,
 }
 
 impl Log {
-    /// Opens a log. No folder need be there: it is created with the first append.
+    /// Opens a log. Its directory need not exist: the first append creates it.
     ///
     /// # Errors
-    /// When the folder belongs to another topic, cannot be read or is damaged.
+    /// The directory belongs to another topic, cannot be read or is damaged.
     pub fn open(
         disk: Arc<dyn Disk>,
         folder: &Path,
@@ -99,8 +98,8 @@ impl Log {
         Ok(log)
     }
 
-    /// A log that has no folder is a new one, unless its records were durable: then its folder was
-    /// lost with them. It gets another, so that the next start misses them, too.
+    /// A log without a directory is new, unless it had durable records. Then the directory was lost, and an empty one
+    /// is created so that the next startup detects the loss too.
     fn open_without_folder(
         &mut self,
         checkpointed: Checkpointed,
@@ -128,7 +127,7 @@ impl Log {
         self.load_coverage(&entries)?;
         let mut inventory = self.take_inventory(entries, now_ms)?;
         let stored_epochs = self.load_epochs()?;
-        // Before anything else is found, which is noted over it.
+        // Read the damage file first, because newly found damage overwrites it.
         let noted = self.read_note()?;
         let lost_end =
             self.replace_lost_first(&mut inventory, checkpointed, noted.as_ref(), now_ms)?;
@@ -162,22 +161,22 @@ impl Log {
             self.remove_orphans(&inventory)?;
         }
         self.settle_coverage()?;
-        // The files that may not be durable were noted on the way.
+        // The steps above have queued all files that may not be durable, and `sync_now` syncs them.
         self.sync.durable_end = self.log_end;
         self.sync.recovery_point = checkpointed.recovery_point.min(self.log_end);
         self.sync.follows_recovery = self.recovered.is_some();
         self.sync_now()?;
         if matches!(kind, OpenKind::AfterCrash(_)) || self.recovered.is_some() {
-            // The killed process may have cut a file and not synced it.
+            // The killed process may have truncated a file without syncing it.
             self.sync.unsynced.give_up();
         }
-        // A log that is only read, or not even that, needs no handle of its own.
+        // Until it is appended to, the log needs no file handle of its own.
         self.release_caches();
         Ok(())
     }
 
-    /// If only lost frames of the journal held the first segment, an empty one takes its place. The log then misses those
-    /// records, and does not just start later.
+    /// If the first segment existed only in lost journal frames, replaces it with an empty one. The log then reports
+    /// missing records instead of just starting later.
     fn replace_lost_front(
         &self,
         inventory: &mut Inventory,
@@ -207,8 +206,8 @@ impl Log {
             (Some(Err(problem)), OpenKind::AfterCleanStop(known)) if known.promises_records() => {
                 Err(OpenError::Damaged { file: path, problem })
             }
-            // A folder whose creation was cut short, perhaps before the last start, which had no use for it.
-            // Durably, because a torn id counts as that of the topic in the checkpoints.
+            // The directory's creation was interrupted, perhaps before a previous run that never opened it. Write the
+            // id durably, because a torn id is taken to be the checkpointed topic's id.
             (Some(Err(_)) | None, _) => {
                 let text = metadata_text(self.identity.topic_id);
                 Ok(write_whole_durably(&*self.disk, &path, text.as_bytes())?)
@@ -216,7 +215,7 @@ impl Log {
         }
     }
 
-    /// Sorts the files by what they are, and clears away what is left from earlier.
+    /// Classifies the files, and removes leftovers from earlier runs.
     fn take_inventory(
         &mut self,
         entries: Vec<FolderEntry>,
@@ -233,7 +232,7 @@ impl Log {
                 Name::Live { base, kind } => {
                     inventory.others.insert((base, kind), entry.length);
                 }
-                // An index alone replaces nothing.
+                // A `.swap` index without its `.log.swap` replaces nothing, so remove it too.
                 Name::Leftover | Name::Swap { .. } => self.disk.run(&DiskTask::Unlink(path))?,
                 Name::Other => {}
             }
@@ -241,7 +240,8 @@ impl Log {
         Ok(inventory)
     }
 
-    /// Takes closed segments as they are, except for indexes that cannot be right.
+    /// Loads a closed segment without checking its batches. Rebuilds indexes that are missing or have an impossible
+    /// length.
     pub(super) fn adopt_sealed(
         &mut self,
         base: i64,
@@ -278,11 +278,11 @@ impl Log {
         now_ms: i64,
     ) -> Result<(), OpenError> {
         let Some((&last, _)) = inventory.logs.last_key_value() else {
-            // All segments may be gone that were there when it was stopped.
+            // Run recovery, because all segments may have been lost since the shutdown.
             return self.recover(inventory, checkpointed, now_ms);
         };
-        // A clean stop syncs everything, and writes the indexes and then a snapshot. If one of them is missing, the log was
-        // not part of the stop, because nobody had opened it since an earlier crash.
+        // A clean shutdown syncs everything, and writes the indexes and then a snapshot. If one of them is missing, the
+        // shutdown did not cover this log, because it had not been opened since an earlier crash.
         let was_closed = |active: &Active, end: EndOffset| {
             let has_snapshot = inventory.others.contains_key(&(end.0, FileKind::Snapshot));
             end == checkpointed.recovery_point && (has_snapshot || active.size == 0)
@@ -325,7 +325,8 @@ impl Log {
         active.largest = times
             .last()
             .map(|entry| (entry.timestamp, base.saturating_add(i64::from(entry.relative))));
-        // If the log was not opened between a crash and the stop, the time index lacks the batches behind its last entry.
+        // If the log was not opened between a crash and the shutdown, the time index lacks the batches after its last
+        // entry.
         let end = self.find_clean_end(base, from, size, |head| active.note_timestamps(head))?;
         let Some(end) = end else { return Ok(None) };
         // For the same reason an index may be torn, or still have entries from before a truncation.
@@ -350,8 +351,8 @@ impl Log {
         Ok(Some((active, end)))
     }
 
-    /// Where a segment's offsets end, walking from a position on; `None` when there
-    /// is anything but batches in order.
+    /// Scans a segment from a position and returns its end offset; `None` if it finds invalid bytes or batches out of
+    /// order.
     pub(super) fn find_clean_end(
         &self,
         base: i64,
@@ -382,19 +383,19 @@ impl Log {
         }
     }
 
-    /// Drops what lies before the log's start, as far as whole segments go.
+    /// Sets the log start offset from the checkpoint and the first segment.
     fn apply_log_start(&mut self, checkpointed: Offset, now_ms: i64) -> Result<(), OpenError> {
         let first = self.segments().map(|(base, _)| base).next();
         self.log_start = checkpointed.max(Offset(first.unwrap_or(0)));
         if self.log_end.0 < self.log_start.0 && self.damage().is_none() {
-            // What was deleted reaches further than what is left.
+            // The log start is beyond all remaining records, so restart the log there.
             self.restart_at(self.log_start, now_ms)?;
         }
         Ok(())
     }
 
-    /// Durably removes the snapshots of checkpoints behind the recovery point. A power cut may have torn their indexes, and the
-    /// next recovery would trust those up to the snapshot.
+    /// Durably removes the checkpoint snapshots after the recovery point. A power cut may have torn their indexes, and
+    /// the next recovery would trust those up to the snapshot.
     fn remove_late_snapshots(
         &self,
         inventory: &mut Inventory,
@@ -420,7 +421,8 @@ impl Log {
             let is_newest = kind == FileKind::Snapshot && Some(at) == newest;
             if !is_newest && !segments.contains(&at) {
                 if kind == FileKind::TxnIndex {
-                    // The segment must not come back without it.
+                    // Make the segment's removal durable first, so that a crash cannot restore it without its
+                    // transaction index.
                     self.disk.run(&DiskTask::SyncFolder(self.folder.clone()))?;
                 }
                 self.disk.run(&DiskTask::Unlink(self.path(at, kind)))?;
@@ -445,7 +447,7 @@ impl From<ReadError> for OpenError {
             ReadError::Damaged(damage) => {
                 Self::Damaged { file: damage.file.clone(), problem: damage.to_string() }
             }
-            // Opening asks for no offset.
+            // Not expected, because opening a log requests no particular offset.
             ReadError::OutOfRange { offset, .. } => Self::Damaged {
                 file: Default::default(),
                 problem: format!("offset {offset} is missing"),

@@ -1,10 +1,9 @@
 //! Reading whole batches.
 //!
-//! The end of the log is served from what [`Tail`](super::tail::Tail) remembers, without a system
-//! call. Further back, the offset index gives a place near the one that is wanted, and headers are
-//! read from there on; where a read ended is remembered, so that whoever reads on needs no search.
-//! Neither batches nor index entries that were on disk when the log was opened are believed before
-//! they were checked once: see [`verified`](super::verified).
+//! Reads near the log end are served from the [`Tail`](super::tail::Tail) cache, without a system call. For older
+//! offsets, the offset index gives a nearby position, and headers are scanned from there. The end of each read is
+//! cached, so that a sequential reader needs no search. Batches and index entries that were on disk when the log was
+//! opened are checked once before they are trusted, see [`verified`](super::verified).
 
 use super::Log;
 use super::head::Head;
@@ -23,13 +22,13 @@ use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Slices of memory given at once; more become a range of the file.
+/// The most in-memory slices in one read. A read with more returns a file range instead.
 const MEMORY_SLICES_MAX: usize = 64;
 
 /// A larger batch is not a transaction marker.
 const MARKER_BYTES_MAX: usize = 128;
 
-/// Ends of reads that are remembered.
+/// The number of cached read positions.
 const CURSORS_MAX: usize = 8;
 
 /// Where reads ended, so that the next one need not search.
@@ -67,12 +66,11 @@ impl Cursors {
 }
 
 impl Log {
-    /// Reads whole batches from the one that holds `from` (or the next record behind it) on, from
-    /// one segment: a batch that is given may start before `from`, and more may be there to read
-    /// from [`Read::next`] on.
+    /// Reads whole batches from one segment, starting with the batch that holds `from` or the next record after it. The
+    /// first batch may start before `from`, and more data may be available at [`Read::next`].
     ///
     /// # Errors
-    /// When the offset is out of range or behind damage, or the files cannot be read.
+    /// The offset is out of range or in a damaged part, or the files cannot be read.
     pub fn read(&self, from: Offset, limit: ReadLimit) -> Result<Read, ReadError> {
         self.read_wanted(from, &limit, Wanted::Batches)
     }
@@ -91,11 +89,11 @@ impl Log {
             return self.read(from, limit);
         }
         let mut read = self.read_wanted(from, &limit, Wanted::Records)?;
-        // It may have brought nothing but a batch of which only what is before the offset is left.
+        // Read on, because the result may be a single compacted batch whose remaining records all precede `from`.
         if read.bytes > 0 && read.first < from {
             let max_bytes = limit.max_bytes.saturating_sub(read.bytes);
             let limit = ReadLimit { max_bytes, ..limit };
-            // What is wrong there is met by whoever reads from there.
+            // Ignore an error here, because the next read from that offset reports it.
             if let Ok(more) = self.read_wanted(read.next, &limit, Wanted::Records) {
                 read.bytes += more.bytes;
                 read.slices.extend(more.slices);
@@ -177,8 +175,8 @@ impl Log {
             let found = self.quarantine.found();
             let upper = limit.upper.min(self.sound_until(from)?);
             let read = self.read_below(from, upper, limit, wanted);
-            // Damage that was found just now may lie in what was read: what is in front of it is given
-            // all the same, and no more.
+            // If this read found new damage, its result may include it. Retry, to return only the data before the
+            // damage.
             if self.quarantine.found() == found {
                 return read;
             }
@@ -215,7 +213,7 @@ impl Log {
             }
         };
         match wanted {
-            // Where no record can be had whoever reads learns at least how far that is so.
+            // If there are no records, return the empty batches, so that the consumer can at least advance past them.
             Wanted::Records if read.bytes == 0 => {
                 self.read_below(from, upper, limit, Wanted::Batches)
             }
@@ -223,7 +221,7 @@ impl Log {
         }
     }
 
-    /// Reads from the remembered end of the log; `None` when the offset is before that.
+    /// Reads from the tail cache; `None` if the offset is older than the cache.
     fn read_tail(
         &self,
         from: Offset,
@@ -297,7 +295,7 @@ impl Log {
         Ok(Some(Read { slices, bytes, first: Offset(first.head.base), next }))
     }
 
-    /// The batch of a segment that holds an offset, or the next one behind it.
+    /// The batch of a segment that holds an offset, or else the next batch.
     pub(super) fn find(&self, segment: i64, offset: Offset) -> Result<Option<Found>, ReadError> {
         let (from, window) = match self.cursors.find(segment, offset.0) {
             Some(position) => (position, WINDOW_HEADER),
@@ -305,7 +303,7 @@ impl Log {
         };
         let is_reached = |head: &Head| head.last >= offset.0;
         match self.first_where(segment, from, window, is_reached) {
-            // The place was wrong, and what led there was made anew.
+            // The start position was wrong, and the index has been rebuilt, so retry.
             Err(ReadError::Disk(_)) if from > 0 => {
                 let from = self.position_before(segment, offset)?;
                 self.first_where(segment, from, WINDOW_LOOKUP, is_reached)
@@ -314,7 +312,7 @@ impl Log {
         }
     }
 
-    /// The first batch of a segment that is wanted, from a position where one starts on.
+    /// The first batch that `is_wanted` accepts, scanning a segment from the batch boundary `from`.
     fn first_where(
         &self,
         segment: i64,
@@ -334,7 +332,7 @@ impl Log {
         }
     }
 
-    /// The next batch of a walk over a segment, once it was checked. Damage is passed over.
+    /// The next verified batch of a segment scan. Skips damaged parts.
     fn checked_step(
         &self,
         segment: i64,
@@ -358,8 +356,8 @@ impl Log {
         }
     }
 
-    /// What was checked before is no batch now: it was damaged since, or it was looked for where no batch
-    /// begins, which is an error.
+    /// Handles invalid bytes in a range that was already verified. Either the data was damaged since, or the scan did
+    /// not start at a batch boundary, which returns an error.
     fn look_into(&self, segment: i64, problem: &str) -> Result<(), ReadError> {
         self.cursors.clear();
         if self.examine(segment)?.is_some() {
@@ -370,8 +368,8 @@ impl Log {
         Err(DiskError::new("read", &path, io::Error::other(problem.to_owned())).into())
     }
 
-    /// Where to stop reading that begins with a batch: behind it at the earliest, and before what
-    /// exceeds the bytes or reaches the upper bound. Also the offset where to go on.
+    /// The end position of a read that starts with `first`, and the next offset to read. The read includes at least
+    /// `first`, and stops before a batch that exceeds `bytes_max` or reaches `upper`.
     fn find_end(
         &self,
         segment: i64,
@@ -393,7 +391,7 @@ impl Log {
         let mut from = first.end();
         // A search in the index of a closed segment reads its file many times, so a few headers cost less.
         if end_max - from > WINDOW_LOOKUP as u64 {
-            // The last place that the index knows within both bounds.
+            // The last indexed position within both limits.
             let mut known = self.boundary_before(segment, end_max)?;
             if upper < segment_end {
                 known =
@@ -409,7 +407,7 @@ impl Log {
             if batch.end() <= end_max && upper.covers(Offset(batch.head.last)) {
                 end = (batch.end(), Offset(batch.head.last.saturating_add(1)));
             } else if batch.position == from && from > first.end() {
-                // The index has led right to the first one that is too much.
+                // The index pointed directly at a batch beyond the limits, so step back one entry.
                 from = self.boundary_before(segment, from - 1)?.max(first.end());
                 scanner = Scanner::new(&*file, from, size, window);
             } else {
@@ -430,14 +428,14 @@ impl Log {
         self.checked_entry(segment, || self.entry_by_position(segment, position))
     }
 
-    /// The position of an index entry, once it was checked that it leads to a batch.
+    /// The position in an index entry, after verifying that a batch starts there.
     fn checked_entry(
         &self,
         segment: i64,
         entry: impl Fn() -> Result<Option<Entry>, ReadError>,
     ) -> Result<u64, ReadError> {
         let mut found = entry()?;
-        // Where it does not, the index is made anew, once.
+        // Verifying a wrong entry rebuilds the index, so look it up once more.
         for _ in 0..2 {
             let Some(Entry { position, .. }) = found else { return Ok(0) };
             let position = u64::from(position);
@@ -465,7 +463,7 @@ impl Log {
         }
     }
 
-    /// Walks the batches of a segment from a position where one starts on. Damage is passed over.
+    /// Visits a segment's batches from the batch boundary `from`. Skips damaged parts.
     pub(super) fn walk(
         &self,
         segment: i64,
@@ -484,7 +482,7 @@ impl Log {
     }
 }
 
-/// What a read begins with.
+/// Whether a read starts with any batch, or with the first batch that has records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Wanted {
     Batches,

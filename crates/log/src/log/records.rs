@@ -1,10 +1,10 @@
-//! Looks at the records of a batch, for rules and questions that a header cannot answer.
+//! Decodes a batch's records when its header is not enough.
 
 use crate::batch::{BatchError, BatchLimits, DECOMPRESSED_BYTES_MAX, ReceivedBatches};
 use bytes::Bytes;
 use headwater_types::Offset;
 
-/// A record's place and time.
+/// A record's offset and timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RecordTime {
     pub offset: Offset,

@@ -1,16 +1,15 @@
-//! Making sense of a log that was not stopped cleanly.
+//! Recovers a log after an unclean shutdown.
 //!
-//! Below the recovery point everything was synced in its own files: it is taken as it is up to the last
-//! checkpoint (see [`resume`](super::resume)). From there on each batch must have its checksum and its place in the
-//! order. Up to what is known to be durable, one that has not is damage ([`damage`](super::damage)),
-//! and is never cut. Behind that it is a torn tail, and is cut with all that follows.
+//! Everything below the recovery point was synced in the log's own files, and is trusted up to the last checkpoint (see
+//! [`resume`](super::resume)). From there on, each batch must have a valid checksum and be in order. A bad batch below
+//! the known durable end is damage ([`damage`](super::damage)), and is never truncated. After that end it is a torn
+//! tail, and is truncated with everything that follows.
 //!
-//! Damage is passed over if a sound batch follows that begins no later than what is known to be durable
-//! ends. Where the walk does not come to that end, the tail is damaged: nothing says what of it was there.
+//! Recovery skips damage if an intact batch follows that starts at or before the known durable end. If the scan does
+//! not reach that end, the tail is damaged, because its former content is unknown.
 //!
-//! Indexes, producers and epochs of what is walked are made anew. A damaged batch leaves them without what
-//! it did: the epochs then come from their file, and the producers in it are known as the last snapshot
-//! or the batches before it have them.
+//! Indexes, producer state and leader epochs are rebuilt from the scanned batches. For a damaged batch, the epochs come
+//! from the checkpoint file, and its producer keeps the state from the last snapshot or the earlier batches.
 
 use super::damage::Behind;
 use super::epoch_cache::EpochCache;
@@ -44,30 +43,30 @@ pub(super) const SNAPSHOT_BYTES_MAX: u64 = 1 << 30;
 struct Limits {
     /// Everything before it is in the log's own files.
     recovery_point: EndOffset,
-    /// Everything before it was durable: what is broken there is damage.
+    /// Everything before it was durable, so a bad batch there is damage.
     known_end: EndOffset,
     /// The producers are known up to here.
     replay_from: i64,
     /// The epoch of the earlier batches comes from the file, which has no checksum.
     epoch_by_file: bool,
-    /// The segment behind.
+    /// The base offset of the next segment.
     next_segment: Option<i64>,
 }
 
-/// A walk through a segment.
+/// The state of a recovery scan through one segment.
 struct Walked {
     /// Where it began, in bytes.
     from: u64,
     /// The latest epoch.
     epoch: i32,
-    /// Every batch from here on has its checksum.
+    /// Every batch from this position on has a verified checksum.
     checked_from: Option<u64>,
     /// The batches from here on were not known to be durable.
     unknown_from: Option<u64>,
 }
 
 impl Log {
-    /// Takes the segments of a folder, checking those that may not be synced.
+    /// Loads a log's segments, and checks those that may not be synced.
     pub(super) fn recover(
         &mut self,
         inventory: &Inventory,
@@ -78,7 +77,7 @@ impl Log {
         let known_end = known_end.max(recovery_point);
         let epochs = self.epochs.clone();
         let mut bases = inventory.logs.keys().copied().peekable();
-        // From where on the batches say what became of their producers.
+        // The offset from which the producer state is rebuilt from the batches.
         let mut replay_from = None;
         let mut cut = false;
         while let Some(base) = bases.next() {
@@ -110,15 +109,15 @@ impl Log {
                     self.log_end = EndOffset(start);
                     // Epochs that begin here or later come from the batches.
                     self.epochs_dirty |= self.epochs.truncate_from_end(self.log_end);
-                    // Without a checkpoint the whole segment is to say what became of them.
+                    // Without a checkpoint, rebuild the producer state from the whole segment.
                     let usable = if begun.is_some() { recovery_point.0 } else { base };
                     let offset = self.load_producers(start, usable, &inventory.snapshots())?;
                     *replay_from.insert(offset)
                 }
             };
             if let Some(before) = &self.active {
-                // We leave no gap between segments but one too wide for an index, and never an
-                // overlap: here the end of the one before was lost, or is not what it was.
+                // The log never leaves an overlap between segments, and leaves a gap only if it is too wide for an
+                // index. Anything else means that the previous segment's tail was lost or changed.
                 let mut gap = self.log_end.0 < base && relative(self.log_end.0, base).is_some();
                 let is_allowed = self.allows_gap(before.base, self.log_end.0..base);
                 gap &= is_allowed != Some(true);
@@ -133,7 +132,8 @@ impl Log {
                     self.stop_at_damage(inventory, rest, &epochs, known_end, None);
                     return Ok(());
                 }
-                // Kafka's compaction leaves gaps; elsewhere nobody was told of what is behind one.
+                // Kafka's compaction leaves gaps. After any other gap beyond the durable end, no record was
+                // acknowledged as durable.
                 let compacted = self.log_end.0 < self.cleaned_to.0;
                 let lost = gap && known_end <= self.log_end && !compacted;
                 if overlap || lost {
@@ -171,14 +171,14 @@ impl Log {
             self.stop_at_damage(inventory, bases, &epochs, known_end, None);
             return Ok(());
         }
-        // No batch tells of an epoch that had no records yet.
+        // Restore an epoch without records from the file, because no batch shows it.
         let latest = self.epochs.latest().unwrap_or(LeaderEpoch::NONE).0;
         let empty = epochs.entries().iter().find(|entry| entry.start == self.log_end.0);
         if let Some(empty) = empty.filter(|empty| empty.epoch > latest) {
             self.epochs_dirty |= self.epochs.assign(empty.epoch, empty.start);
         }
-        // Up to the recovery point everything was synced, with names and epochs; but the name of a
-        // segment without records may be behind it, and a cut must last.
+        // Everything up to the recovery point was synced, including directory entries and epochs. But an empty
+        // segment's directory entry may be newer, and a truncation must be made durable.
         let behind = |active: &Active| self.log_end != known_end || active.size == 0;
         if cut || self.active.as_ref().is_some_and(behind) {
             self.sync_recovered()?;
@@ -186,8 +186,8 @@ impl Log {
         Ok(())
     }
 
-    /// Leaves everything from a flaw in what was durable on as it is. Without a problem records
-    /// are missing behind the segment walked last.
+    /// Stops recovery at damage in durable data, and leaves everything from there on untouched. If `problem` is `None`,
+    /// records are missing after the last scanned segment.
     fn stop_at_damage(
         &mut self,
         inventory: &Inventory,
@@ -211,8 +211,8 @@ impl Log {
         self.log_end = self.log_end.max(known_end);
     }
 
-    /// Looks whether closed segments end where the next ones begin, by their last few headers. After a clean stop,
-    /// a log that does not know its gaps goes by their sizes alone.
+    /// Checks from their last few headers that closed segments end where the next ones begin. After a clean shutdown, a
+    /// log without a coverage file checks only empty segments.
     pub(super) fn check_ends(&mut self, kind: OpenKind) -> Result<(), OpenError> {
         let closed: Vec<(i64, u64)> =
             self.sealed.iter().map(|(base, segment)| (*base, segment.size)).collect();
@@ -221,8 +221,8 @@ impl Log {
             let end = self.segment_end(base);
             let is_needed = self.log_start < end.next();
             if is_needed && (all || size == 0) && !self.ends_at(base, size, end)? {
-                // A flaw, an index that leads astray, or a gap that compaction left. Which it is the
-                // batches tell; they count as checked then, and the index as right.
+                // The cause is damage, a wrong index, or a gap from compaction. Scan the batches to find out, and
+                // rebuild the index, because both count as verified afterwards.
                 self.examine(base)?;
                 self.make_index_anew(base)?;
             }
@@ -257,8 +257,8 @@ impl Log {
         self.recovered.get_or_insert_default().cut_bytes += size;
     }
 
-    /// Has everything synced once more: what a killed process wrote is in the page cache, names too,
-    /// or is not even known to be there.
+    /// Queues everything for another sync, because a killed process's data and directory entries may exist only in the
+    /// page cache.
     fn sync_recovered(&mut self) -> Result<(), OpenError> {
         self.note_to_sync(rewrite_in_place(&*self.disk, &self.folder.join(METADATA))?);
         self.epochs_dirty = true;
@@ -269,7 +269,7 @@ impl Log {
         Ok(())
     }
 
-    /// Passes over records that are missing in front of the next segment.
+    /// Quarantines the missing records before the next segment, and continues there.
     fn pass_missing(&mut self, next: i64, epochs: &EpochCache) {
         let Some((base, position)) = self.active.as_ref().map(|active| (active.base, active.size))
         else {
@@ -282,7 +282,7 @@ impl Log {
         self.log_end = EndOffset(next);
     }
 
-    /// Walks a segment, makes it the active one, and cuts what is torn.
+    /// Scans a segment, makes it the active one, and truncates a torn tail.
     fn recover_segment(
         &mut self,
         mut active: Active,
@@ -300,7 +300,7 @@ impl Log {
         let mut scanner = Scanner::new(&*file, active.size, size, WINDOW_WHOLE);
         let mut epoch = self.epochs.latest().unwrap_or(LeaderEpoch::NONE).0;
         if limits.epoch_by_file {
-            // What the batch before says is better, and it is at hand where a segment begins.
+            // Prefer the previous batch's epoch to the file's. That batch is available at the start of a segment.
             let before = self.head_before(self.log_end.0)?.filter(|head| head.magic == 2);
             epoch = before.map_or(epoch, |head| head.epoch);
         }
@@ -348,7 +348,7 @@ impl Log {
         Ok(if cut { Recovery::Cut } else { Recovery::Whole })
     }
 
-    /// The flaw of the next batch of a walk, if it has one.
+    /// The problem with the next scanned batch, if it has one.
     fn flaw_of(
         &self,
         batch: &Found,
@@ -357,17 +357,18 @@ impl Log {
         walked: &mut Walked,
         limits: Limits,
     ) -> Result<Option<&'static str>, OpenError> {
-        // A segment that Kafka before 2.0 has compacted may go further. The next compaction splits it.
+        // A segment that Kafka before 2.0 has compacted may exceed the range of relative offsets. The next compaction
+        // splits it.
         let is_too_far =
             active.relative(batch.head.last).is_none() && batch.head.last >= self.cleaned_to.0;
         if batch.head.base < self.log_end.0 || is_too_far {
             return Ok(Some("its offsets do not continue the log"));
         }
-        // Behind the durable end, the next segment may be torn or stale.
+        // After the durable end, the next segment may be torn or stale.
         let next_segment = limits.next_segment.filter(|next| *next < limits.known_end.0);
         let is_first = batch.position == walked.from && limits.epoch_by_file;
         if batch.head.magic == 2 && batch.head.epoch < walked.epoch && is_first {
-            // Two batches against the file: it is wrong.
+            // If two batches contradict the epoch checkpoint, the checkpoint is wrong.
             let next = self.successor(scanner, next_segment)?;
             if next.is_some_and(|next| next.magic == 2 && next.epoch < walked.epoch) {
                 walked.epoch = batch.head.epoch;
@@ -376,7 +377,7 @@ impl Log {
         if batch.head.magic == 2 && batch.head.epoch < walked.epoch {
             return Ok(Some("its leader epoch is older than that of the batch before"));
         }
-        // A batch is wrong too if only its own offset or epoch rises.
+        // A batch is also wrong if its offset or epoch jumps ahead and the next batch's does not.
         let gap = batch.head.base > self.log_end.0;
         let rises = batch.head.epoch > walked.epoch;
         let next = if gap || rises { self.successor(scanner, next_segment)? } else { None };
@@ -388,12 +389,14 @@ impl Log {
         if gap && next_base.is_some_and(|next| next <= batch.head.last) {
             return Ok(Some("its offsets are those of the batch behind it"));
         }
-        // No checksum covers the base offset. The durable end was the end of a batch, so a raised batch reaches beyond it.
+        // No checksum covers the base offset. The durable end is a batch boundary, so a batch whose base offset was
+        // wrongly raised extends past it.
         if gap && self.log_end < limits.known_end && limits.known_end.0 <= batch.head.last {
             return Ok(Some("records are missing before it"));
         }
         let may_be_torn = batch.head.last >= limits.recovery_point.0;
-        // Also below the recovery point, because producers, transactions and indexes are rebuilt from its header.
+        // Verify it even below the recovery point, because producer state, transactions and indexes are rebuilt from
+        // its header.
         if !scanner.checksum_is_right(batch)? {
             return Ok(Some("its checksum is wrong"));
         }
@@ -407,8 +410,8 @@ impl Log {
         Ok(None)
     }
 
-    /// Passes over damage in what is known to be durable. Gives the position where the segment goes on;
-    /// `None` where nothing sound follows that begins there, too.
+    /// Skips damage below the known durable end. Returns the position where the segment continues, or `None` if no
+    /// intact batch follows at or before that end.
     fn pass_damage(
         &mut self,
         active: &mut Active,
@@ -472,8 +475,8 @@ impl Log {
         Ok(())
     }
 
-    /// The producers as they were at `end`: from the newest snapshot up to `usable`, and the batches
-    /// from there on. Returns where they are known to: `end`, or the snapshot behind it.
+    /// Loads the producer state at `end` from the newest snapshot up to `usable` and the batches after it. Returns the
+    /// offset of the loaded state: `end`, or the snapshot's offset if that is later.
     pub(super) fn load_producers(
         &mut self,
         end: i64,
@@ -485,7 +488,7 @@ impl Log {
         let mut from = i64::MIN;
         self.producers = Producers::default();
         while let Some(at) = usable.pop() {
-            // One that is damaged is as good as none.
+            // Skip a damaged snapshot.
             if let Some(lines) = self.read_snapshot(at)? {
                 self.producers = Producers::from_lines(&lines);
                 from = at;
@@ -530,7 +533,7 @@ impl Log {
         Ok(())
     }
 
-    /// Makes the indexes of a closed segment anew.
+    /// Rebuilds the indexes of a closed segment.
     pub(super) fn rebuild_indexes(&mut self, base: i64) -> Result<(), OpenError> {
         let mut active = Active::new(base, 0, &self.tail_budget);
         let config = Arc::clone(&self.config);
@@ -538,7 +541,7 @@ impl Log {
         let size = self.segment_size(base);
         let file = self.disk.open_shared(&path)?;
         let mut scanner = Scanner::new(&*file, 0, size, WINDOW_WHOLE);
-        // Damage is reported when somebody reads there.
+        // Stop at damage, which a later read reports.
         while let Step::Batch(batch) = scanner.step()? {
             if active.relative(batch.head.last).is_none() {
                 break;
@@ -551,7 +554,7 @@ impl Log {
         self.disk.forget_shared(&offsets);
         self.disk.forget_shared(&times);
         self.note_to_sync(write_whole_unsynced(&*self.disk, &offsets, &active.offsets.to_bytes())?);
-        // The front of a time index would pass for a whole one, and retention would come too early.
+        // Write it atomically, because a partial time index would look complete and make retention delete too early.
         write_whole_durably(&*self.disk, &times, &active.times.to_bytes())?;
         Ok(())
     }
@@ -561,15 +564,15 @@ impl Log {
 enum Recovery {
     Whole,
     Cut,
-    /// Below the recovery point.
+    /// Damage below the known durable end.
     Damaged(&'static str),
 }
 
-/// Rewritten at most: more than what is ever on its way to the disk together.
+/// The most bytes to rewrite. This exceeds the amount that is ever in flight to the disk.
 const REWRITTEN_BYTES_MAX: u64 = 64 << 20;
 
-/// Writes a range over itself. After a sync that failed the system may hold it in memory, and call
-/// it written, without having written it; the sync to come is to make it durable all the same.
+/// Rewrites a range with its own content. After a failed sync, the page cache may mark pages clean that never reached
+/// the disk. Dirtying them again lets the next sync make them durable.
 pub(crate) fn write_again(file: &dyn DiskFile, from: u64, to: u64) -> Result<(), DiskError> {
     let mut at = from.max(to.saturating_sub(REWRITTEN_BYTES_MAX));
     let mut piece =
@@ -595,7 +598,7 @@ pub(crate) fn rewrite_in_place(
     Ok(file)
 }
 
-/// Takes over what a batch found in the log did to its producer.
+/// Applies a batch from the log to the producer state.
 pub(super) fn replay(
     producers: &mut Producers,
     batch: &Found,

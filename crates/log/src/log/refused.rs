@@ -1,14 +1,14 @@
-//! Batches that found no room: what their producers have sent behind them must not overtake.
+//! Remembers batches that were rejected because the disk was full, so that their producers' later batches cannot
+//! overtake them.
 //!
-//! A producer of which a log knows nothing may begin with any sequence, as in Kafka. Where its first
-//! batch is refused for want of room and a smaller one behind it fits, that one would be taken for the
-//! beginning, and the first be refused for good when it is sent again. (Kafka gives up a whole log
-//! folder when it is full, and never gets here.)
+//! As in Kafka, an unknown producer may start with any sequence. If its first batch is rejected for lack of space and a
+//! smaller second one fits, the second would count as the start, and a retry of the first would fail permanently.
+//! (Kafka takes a full log directory offline, so it never has this case.)
 
 use super::head::Head;
 use std::collections::BTreeMap;
 
-/// Producers that are remembered; those beyond it are not protected.
+/// The most producers that are tracked. Further ones are not protected.
 const PRODUCERS_MAX: usize = 10_000;
 
 /// By producer: its epoch, and the sequence that has to come first.
@@ -18,7 +18,7 @@ pub(super) struct Refused {
 }
 
 impl Refused {
-    /// A batch found no room.
+    /// Records a batch that was rejected for lack of space.
     pub fn note(&mut self, head: &Head) {
         if head.producer < 0 || head.base_sequence < 0 {
             return;
@@ -40,7 +40,7 @@ impl Refused {
         (epoch == head.producer_epoch && sequence < head.base_sequence).then_some(sequence)
     }
 
-    /// A batch was appended: its producer goes on from there.
+    /// Clears a producer's entry after a successful append.
     pub fn appended(&mut self, head: &Head) {
         if !self.first.is_empty() {
             self.first.remove(&head.producer);

@@ -1,9 +1,8 @@
 //! Where in a segment a recovery may begin: at the last index entry before the last checkpoint.
 //!
-//! A checkpoint writes the indexes and a producer snapshot at one offset, and the recovery point
-//! passes it only when all of that was synced. Earlier batches are not read again. An index is
-//! a hint all the same: where the entry does not lead to a batch that fits it, the segment is walked
-//! from its front.
+//! A checkpoint writes the indexes and a producer snapshot at one offset, and the recovery point passes it only after
+//! all of that is synced. Earlier batches are not read again. The index is still only a hint: if the entry does not
+//! point to a matching batch, the segment is scanned from its start.
 
 use super::names::FileKind;
 use super::offset_index::OffsetIndex;
@@ -16,7 +15,7 @@ use crate::disk::read_whole;
 use crate::error::OpenError;
 use headwater_types::EndOffset;
 
-/// A segment as its indexes have it up to a batch, from which on it is to be walked.
+/// A segment restored from its indexes, up to the batch where the recovery scan starts.
 #[derive(Debug)]
 pub(super) struct Resumed {
     /// Ends where the walk begins.
@@ -26,7 +25,7 @@ pub(super) struct Resumed {
 }
 
 impl Log {
-    /// Finds where to begin in a segment; `None`: at its front.
+    /// Finds where recovery can start in a segment; `None` means at its beginning.
     pub(super) fn resume(
         &self,
         base: i64,
@@ -55,7 +54,7 @@ impl Log {
         let mut scanner = Scanner::new(&*file, position, size, WINDOW_LOOKUP);
         let Step::Batch(batch) = scanner.step()? else { return Ok(None) };
         let before = offsets.before_last().map_or(base - 1, |entry| offset_of(entry.relative));
-        // Only the entry vouches for the offsets of this batch, because the walk does not see the one before.
+        // Only the index entry can confirm this batch's offsets, because the scan does not see the previous batch.
         let fits = before < batch.head.base && batch.head.last == offset_of(last.relative);
         // Both indexes get their entries together, so a time index that ends earlier is torn. It omits emptied batches.
         let has_times = batch.head.count == 0
@@ -76,7 +75,7 @@ impl Log {
         Ok(Some(Resumed { active, start: batch.head.base }))
     }
 
-    /// The last checkpoint behind the front of a segment.
+    /// The last usable checkpoint after a segment's base offset.
     fn checkpoint_within(
         &self,
         base: i64,

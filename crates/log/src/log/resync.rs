@@ -1,11 +1,11 @@
-//! Where a segment goes on behind a damaged batch.
+//! Finds the next batch of a segment after a damaged one.
 //!
-//! The length of a damaged batch may be wrong, and a record may hold bytes that look like a batch, with
-//! a right checksum too. So a place counts only if header leads to header from there until the chain meets
-//! a *landmark* exactly: the next position that the offset index names, or the segment's end. A batch
-//! within a record never does, because a record ends behind its value.
+//! A damaged batch's length may be wrong, and a record may hold bytes that look like a batch, even with a valid
+//! checksum. So a position is accepted only if the chain of headers from there ends exactly at a *landmark*: the next
+//! position in the offset index, or the segment's end. A batch nested in a record never does, because a record has more
+//! bytes after its value.
 //!
-//! Nothing found here is believed: the caller checks each batch from there on.
+//! The result is not trusted: the caller checks each batch from there on.
 
 use super::damage::Behind;
 use super::head::{HEAD_BYTES, Head};
@@ -13,15 +13,15 @@ use super::scan::{Scanner, Step, WINDOW_LOOKUP};
 use crate::disk::{DiskError, DiskFile};
 use std::ops::Range;
 
-/// Headers that are enough without a landmark, where the index is lost.
+/// A chain of this many headers is accepted without a landmark, in case the index is lost.
 const CHAIN_MAX: usize = 1000;
-/// Bytes looked through at a time.
+/// The number of bytes searched at a time.
 const SEARCH_BYTES: usize = 256 * 1024;
 
 /// A search for the next batch of a segment.
 pub(super) struct Search<'a> {
     pub file: &'a dyn DiskFile,
-    /// Of the segment.
+    /// The segment's size.
     pub size: u64,
     /// The offsets that the next batch may have.
     pub offsets: Range<i64>,
@@ -30,8 +30,8 @@ pub(super) struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Where the segment goes on behind the damaged batch at a position. At the segment's end the
-    /// offset is that of [`Search::offsets`].
+    /// Where the segment continues after the damaged batch at `position`. If no batch follows, the offset is the end of
+    /// [`Search::offsets`].
     pub fn behind(&self, position: u64) -> Result<Behind, DiskError> {
         let mut own = Scanner::new(self.file, position, self.size, WINDOW_LOOKUP);
         if let Step::Batch(damaged) = own.step()?
@@ -78,7 +78,7 @@ impl Search<'_> {
         self.offsets.contains(&head.base) && self.offsets.contains(&head.last)
     }
 
-    /// The first place at or behind a position that looks like a batch with possible offsets.
+    /// The first position at or after `from` that looks like a batch with plausible offsets.
     fn next_header(&self, from: u64) -> Result<Option<u64>, DiskError> {
         let mut buffer = vec![0; SEARCH_BYTES + HEAD_BYTES];
         let mut at = from;
@@ -88,7 +88,7 @@ impl Search<'_> {
             let is_last = at.saturating_add(read as u64) >= self.size;
             let places = if is_last { read } else { read.saturating_sub(HEAD_BYTES) };
             for skip in 0..places {
-                // The format's byte rules out nearly all places at once.
+                // The magic byte quickly rules out nearly all positions.
                 if bytes.get(skip + 16).is_none_or(|format| *format > 2) {
                     continue;
                 }
@@ -112,7 +112,7 @@ mod tests {
     use crate::disk::{Disk, MemoryDisk, OpenMode};
     use std::path::Path;
 
-    /// A batch of one record as far as headers go.
+    /// A one-record batch in which only the header is realistic.
     fn batch(base: i64, value: &[u8]) -> Vec<u8> {
         let mut bytes = vec![0; HEAD_BYTES];
         let length = (HEAD_BYTES + value.len() + 1 - 12) as i32;

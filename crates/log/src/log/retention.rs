@@ -1,8 +1,8 @@
-//! Removes what is old: by time, by size, and before the start of the log.
+//! Retention: removes segments by age, by size, and before the log start offset.
 //!
-//! Segments go one after the other, from the front. The removal of one takes syncs, during which the log can
-//! be used: [`Log::begin_removal`] decides, [`Removal::sync`] syncs beside the log, and
-//! [`Log::end_removal`] renames the files.
+//! Segments are removed one at a time, oldest first. A removal needs syncs, during which the log stays usable:
+//! [`Log::begin_removal`] chooses the segment, [`Removal::sync`] syncs without the log's lock, and [`Log::end_removal`]
+//! renames the files.
 
 use super::Log;
 use super::names::{FileKind, deleted_path};
@@ -17,10 +17,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// A log that was not appended to for so long gives back its memory and its handle.
+/// After this long without appends, a log releases its cache and its file handle.
 const IDLE_MS: i64 = 60_000;
 
-/// The first segment of a log on its way out. If it is dropped, the segment stays for now.
+/// The removal of a log's first segment, in progress. If it is dropped, the segment stays for now.
 #[derive(Debug)]
 pub struct Removal {
     disk: Arc<dyn Disk>,
@@ -32,7 +32,7 @@ pub struct Removal {
     end: EndOffset,
     /// How many segments the log had removed when this one was chosen.
     removals: u64,
-    /// As long as it lives, nothing compacts or cuts the log.
+    /// Blocks compaction and truncation of the log while it lives.
     _under_way: Arc<()>,
 }
 
@@ -40,15 +40,15 @@ impl Removal {
     /// Does the syncs that must come before the files are renamed. Needs no lock of the log.
     ///
     /// # Errors
-    /// To be given to [`Log::end_removal`].
+    /// Pass any error to [`Log::end_removal`].
     pub fn sync(&self) -> Result<(), DiskError> {
-        // The log must not be without a beginning: what follows is there to stay first.
+        // Make the following segments' directory entries durable first, so that the log always has a first segment.
         let parent = self.folder.parent().map(Path::to_owned);
         for folder in [Some(self.folder.clone()), parent].into_iter().flatten() {
             self.disk.run(&DiskTask::SyncFolder(folder))?;
         }
         match &self.journal {
-            // If there is no room for the note, nothing was removed yet.
+            // Failing here on a full disk is safe, because nothing has been removed yet.
             Some(journal) => journal.remove_before(&self.identity, self.end.0),
             None => Ok(()),
         }
@@ -56,9 +56,8 @@ impl Removal {
 }
 
 impl Log {
-    /// Deletes the records before an offset (DeleteRecords); whole segments go with the next
-    /// [`apply_retention`](Self::apply_retention). Returns the log's first offset. It is durable
-    /// once it was checkpointed.
+    /// Deletes the records before an offset (DeleteRecords). The next [`apply_retention`](Self::apply_retention)
+    /// removes whole segments. Returns the log start offset, which is durable once it is checkpointed.
     ///
     /// # Errors
     /// When the offset is beyond the high watermark.
@@ -86,10 +85,10 @@ impl Log {
         self.epochs_dirty |= self.epochs.truncate_from_start(start);
     }
 
-    /// Takes out segments that are too old, too much or before the start, forgets expired
-    /// producers, and removes the files of segments taken out long enough ago. A damaged segment goes
-    /// like any other, and `headwater-damage` in the partition's folder goes on to name its damage. No
-    /// segment is taken out while the tail of the log is damaged.
+    /// Removes segments that exceed the retention time or size, or precede the log start. Also expires producers, and
+    /// deletes the files of segments removed long enough ago. A damaged segment is removed like any other, and
+    /// `headwater-damage` in the partition directory keeps a record of it. No segment is removed while the log's tail
+    /// is damaged.
     ///
     /// # Errors
     /// When a file cannot be read, renamed or removed.
@@ -109,7 +108,7 @@ impl Log {
         Ok(outcome)
     }
 
-    /// What [`apply_retention`](Self::apply_retention) does besides taking segments out.
+    /// All steps of [`apply_retention`](Self::apply_retention) except the removal of segments.
     ///
     /// # Errors
     /// When a file cannot be removed.
@@ -124,8 +123,8 @@ impl Log {
         Ok(())
     }
 
-    /// Removes the first segment, if it is to go: one step of [`apply_retention`](Self::apply_retention).
-    /// Returns the segment's bytes, and `None` if no segment is to go.
+    /// Removes the first segment if retention requires it: one step of [`apply_retention`](Self::apply_retention).
+    /// Returns the segment's size, or `None` if no segment is due.
     ///
     /// # Errors
     /// When a file cannot be read or renamed.
@@ -139,7 +138,7 @@ impl Log {
         self.end_removal(&removal, synced, now_ms)
     }
 
-    /// Begins to remove the first segment, if it is to go. [`Removal::sync`] comes next, and then
+    /// Begins to remove the first segment if retention requires it. Call [`Removal::sync`] next, and then
     /// [`end_removal`](Self::end_removal) with its result.
     ///
     /// # Errors
@@ -152,7 +151,7 @@ impl Log {
         if let Some(failure) = &self.failure {
             return Err(ChangeError::Offline(failure.clone()));
         }
-        // Nothing is added then: what is left must not age away before it was repaired.
+        // A damaged tail blocks appends, so the remaining records must not expire before the repair.
         if self.check_tail().is_err() {
             return Ok(None);
         }
@@ -162,7 +161,7 @@ impl Log {
         let Some(base) = self.first_to_go(now_ms, high_watermark)? else { return Ok(None) };
         self.end_swap().map_err(ChangeError::Offline)?;
         if self.active.as_ref().is_some_and(|active| active.base == base) {
-            // The log goes on behind it, also after a crash: its end must not get lost.
+            // Roll first, so that a new segment preserves the log end offset, even across a crash.
             self.roll(now_ms)?;
         }
         // Only a damaged segment costs a sync here.
@@ -182,16 +181,16 @@ impl Log {
         }))
     }
 
-    /// Whether a segment is on its way out.
+    /// Whether a segment removal is in progress.
     pub(super) fn is_removing(&self) -> bool {
         self.removing.strong_count() > 0
     }
 
-    /// Removes the segment that [`begin_removal`](Self::begin_removal) has chosen. Returns its bytes, and
-    /// `None` if something else has removed it meanwhile, or the log is in another folder now.
+    /// Removes the segment that [`begin_removal`](Self::begin_removal) has chosen. Returns its size, or `None` if it
+    /// was removed meanwhile or the log has moved to another directory.
     ///
     /// # Errors
-    /// When `synced` is one, or a file cannot be renamed.
+    /// `synced` is an error, or a file cannot be renamed.
     pub fn end_removal(
         &mut self,
         removal: &Removal,
@@ -199,7 +198,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<Option<u64>, ChangeError> {
         if removal.folder != self.folder {
-            // The old folder may be gone by now.
+            // The old directory may be gone by now.
             return match synced {
                 Err(error) if !error.is_not_found() => Err(ChangeError::Offline(error)),
                 _ => Ok(None),
@@ -234,7 +233,7 @@ impl Log {
         }
     }
 
-    /// The first segment, if it is to go.
+    /// The first segment, if retention requires its removal.
     fn first_to_go(
         &self,
         now_ms: i64,
@@ -256,8 +255,8 @@ impl Log {
         Ok(go.then_some(base))
     }
 
-    /// Whether lost records at the end of a segment may be too young to go. The log's start would pass them, and the other
-    /// replicas would delete their copies.
+    /// Whether lost records at the end of a segment may still be within the retention time. The log start would pass
+    /// them, and the other replicas would delete their copies.
     fn may_miss_younger(&self, base: i64, now_ms: i64) -> Result<bool, ChangeError> {
         let Some(next) = self.next_segment(base) else { return Ok(false) };
         Ok(self.sync.has_other_replicas
@@ -274,13 +273,13 @@ impl Log {
         let is_old = |newest| {
             u64::try_from(now_ms.saturating_sub(newest)).is_ok_and(|age_ms| age_ms > limit_ms)
         };
-        // Earlier versions stored batches that the time index passes over. Where the file is as old as that
-        // nothing in it is young; elsewhere all headers are read, once, before a segment goes.
+        // Earlier versions stored batches that the time index skips. If the file itself is old enough, none of them is
+        // recent. Otherwise read all headers once before removing the segment.
         let is_old_file = || is_old(self.modified_ms(base));
         Ok(is_old(newest) && (is_old_file() || is_old(self.newest_unindexed(base)?)))
     }
 
-    /// The largest timestamp of those batches of a segment whose headers name none, or -1.
+    /// The largest timestamp among a segment's batches whose headers have no max timestamp, or -1.
     fn newest_unindexed(&self, base: i64) -> Result<i64, ReadError> {
         let active = self.active.as_ref().filter(|active| active.base == base);
         let found = match (active, self.sealed.get(&base)) {
@@ -304,7 +303,7 @@ impl Log {
                 }
                 Step::End => break,
                 Step::Broken { .. } => {
-                    // The other way passes over damage. It reads all records, too.
+                    // Continue with `walk`, which skips damage but also reads all records.
                     self.walk(base, scanner.position(), |batch, _| {
                         newest = newest.max(batch.head.unindexed_timestamp().unwrap_or(-1));
                         Ok(Walk::On)
@@ -322,7 +321,8 @@ impl Log {
         sealed.or_else(active).unwrap_or(i64::MAX)
     }
 
-    /// A removal could not be prepared, and nothing was removed. Where only room is missing the log goes on.
+    /// Handles a failure to prepare a removal, when nothing was removed yet. If the disk is only full, the log stays
+    /// online.
     fn removal_failed(&mut self, error: DiskError) -> ChangeError {
         match error.lacks_only_room() {
             true => ChangeError::Offline(error),
@@ -330,10 +330,10 @@ impl Log {
         }
     }
 
-    /// Gives a segment's files the name of files that are on their way out.
+    /// Renames a segment's files to `.deleted`.
     ///
-    /// Segments go one after the other, each durably before the next: after a crash no segment in
-    /// the middle is missing while one that went before it is back.
+    /// Each removal is durable before the next begins, so that a crash cannot restore one segment while a later one
+    /// stays removed.
     fn mark_deleted(&mut self, base: i64, due_ms: i64) -> Result<(), DiskError> {
         if self.removal_unsynced {
             let synced = self.disk.run(&DiskTask::SyncFolder(self.folder.clone()));
@@ -378,9 +378,9 @@ impl Log {
         Ok(())
     }
 
-    /// Takes a segment's files out of the way at once; they are unlinked with the next retention.
+    /// Renames a segment's files to `.deleted` immediately. The next retention run unlinks them.
     pub(super) fn remove_segment_files(&mut self, base: i64) {
-        // A failure is noted, and met by whoever writes next.
+        // A failure takes the log offline, so the next write reports it.
         let _ = self.mark_deleted(base, i64::MIN);
     }
 
@@ -390,8 +390,7 @@ impl Log {
             std::mem::take(&mut self.removed).into_iter().partition(|(due, _)| *due <= now_ms);
         self.removed = later;
         for (_, path) in due {
-            // Removing may take long: it is left to the I/O threads, and done here when they have
-            // too much to do.
+            // Unlinking may be slow, so leave it to the I/O threads unless their queue is full.
             if let Err(refused) = self.disk.submit(crate::disk::NO_TOKEN, DiskTask::Unlink(path)) {
                 self.disk.run(&refused.0).map_err(ChangeError::Offline)?;
             }

@@ -32,7 +32,7 @@ impl Log {
         Ok(())
     }
 
-    /// Lets the log go on in a new segment. On failure the old one stays the active one.
+    /// Starts a new active segment. On failure the old one stays active.
     pub(super) fn begin_segment(&mut self, base: i64, now_ms: i64) -> Result<(), DiskError> {
         self.adopt_unsynced_changes()?;
         if self.active.is_some() {
@@ -46,8 +46,8 @@ impl Log {
         }
         let file = self.disk.open(&self.path(base, FileKind::Log), OpenMode::Truncate)?;
         if self.config.preallocate {
-            // Without room the writes will tell. The segment is the active one all the same: were the
-            // old one to go on, it would grow past the beginning of a file that is there.
+            // Ignore errors, because the writes will report a full disk. The new segment must become active anyway, or
+            // the old one would grow past the new file's base offset.
             let _ = file.reserve(u64::from(self.config.segment_bytes));
         }
         let new = Active {
@@ -58,13 +58,14 @@ impl Log {
         self.seal_active();
         self.active = Some(new);
         self.sync.folders.insert(self.folder.clone());
-        // If this fails, the next roll tries again. Until then the log has no later segment that could pass for its first.
+        // If this fails, the next roll tries again. Until then the log has no later segment that could be mistaken for
+        // its first.
         let _ = self.cover_only_segment();
         Ok(())
     }
 
-    /// Has the name of the first segment be there before that of the second one: names come to the
-    /// disk in any order, and a log that has lost its front looks like one whose front was deleted.
+    /// Makes the first segment's directory entry durable before the second is created. Entries reach the disk in any
+    /// order, and a lost first segment would look like a deleted one.
     fn settle_front(&mut self) -> Result<(), DiskError> {
         let first = self.segments().map(|(base, _)| base).next();
         if first.is_some_and(|first| self.sync.durable_end.0 <= first) {
@@ -74,7 +75,7 @@ impl Log {
         Ok(())
     }
 
-    /// Creates the partition's folder, with the topic's id in it before any record.
+    /// Creates the partition directory, and writes the topic id before any record.
     pub(super) fn create_folder(&mut self) -> Result<(), DiskError> {
         self.disk.create_folder(&self.folder)?;
         self.write_metadata()?;
@@ -100,7 +101,7 @@ impl Log {
         result.map_err(|error| if error.is_of_sync() { self.fail(error) } else { error })
     }
 
-    /// Writes the producers as they are at the end of the log, under the offset where it goes on.
+    /// Writes a snapshot of the current producer state, named after the log's next offset.
     pub(super) fn write_snapshot(&mut self, offset: i64) -> Result<(), DiskError> {
         let path = self.path(offset, FileKind::Snapshot);
         let file = write_whole_unsynced(&*self.disk, &path, &self.producers.to_snapshot())?;
@@ -108,7 +109,7 @@ impl Log {
         Ok(())
     }
 
-    /// Writes the epochs, where the file has others.
+    /// Writes the leader epoch checkpoint if it has changed.
     pub(super) fn write_epochs(&mut self) -> Result<(), DiskError> {
         if self.epochs_dirty {
             let text = checkpoint::epochs_to_text(self.epochs.entries());
@@ -125,12 +126,12 @@ impl Log {
         self.sync.folders.insert(self.folder.clone());
     }
 
-    /// Syncs everything and writes what a clean start needs: indexes, producer snapshot, epochs.
-    /// Returns what to checkpoint. The log may be used on, but then its next start is not clean. Of a
-    /// quarantined log what is sound is closed so; the damage is met again at the next start.
+    /// Syncs everything, and writes the indexes, the producer snapshot and the epochs for a clean startup. Returns the
+    /// offsets to checkpoint. The log may still be used, but then its next startup is not clean. For a quarantined log
+    /// this covers the intact part, and the next startup detects the damage again.
     ///
     /// # Errors
-    /// When a file cannot be written or synced: there was no clean stop then.
+    /// A file cannot be written or synced. The shutdown is then unclean.
     pub fn close_clean(&mut self) -> Result<Checkpointed, DiskError> {
         let plan = self.begin_close()?;
         let result = plan.as_ref().map_or(Ok(()), |plan| plan.run(&*self.disk));
@@ -147,7 +148,8 @@ impl Log {
             return Ok(None);
         }
         self.write_index_files(IndexEnd::Closed)?;
-        // So there is a plan even if each index was replaced durably. Only its end lets the next sync begin.
+        // Ensure that there is a plan even if every index was replaced durably, because only its completion lets the
+        // next sync begin.
         self.sync.folders.insert(self.folder.clone());
         let plan = self.begin_last_sync();
         self.sync.indexed_end = Some(self.log_end);
@@ -155,8 +157,8 @@ impl Log {
         Ok(plan)
     }
 
-    /// The first half of [`close_clean`](Self::close_clean): writes the files, and gives what makes them
-    /// durable. So many logs can share a sync: see [`LogFolder::closing_task`](crate::LogFolder::closing_task).
+    /// The first half of [`close_clean`](Self::close_clean): writes the files, and returns the plan that makes them
+    /// durable. This lets many logs share a sync, see [`LogFolder::closing_task`](crate::LogFolder::closing_task).
     ///
     /// # Errors
     /// When a file cannot be written.
@@ -165,7 +167,7 @@ impl Log {
             return Err(failure.clone());
         }
         self.end_swap()?;
-        // Where damage stopped the opening there is nothing to write: the files stay as they are.
+        // If damage stopped the log from opening fully, leave its files unchanged.
         if self.active.is_none() || self.quarantine.met_at_open {
             return Ok(None);
         }

@@ -3,7 +3,7 @@
 use super::head::{Checksum, HEAD_BYTES, Head};
 use crate::disk::{DiskError, DiskFile};
 
-/// A batch's place in its file.
+/// A batch's header and its position in the file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Found {
     pub head: Head,
@@ -18,14 +18,14 @@ impl Found {
     }
 }
 
-/// What a walk comes to.
+/// The result of one scan step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// A batch whose header makes sense and that lies within the range.
+    /// A batch with a valid header that lies within the range.
     Batch(Found),
     /// The range ends here.
     End,
-    /// What stands here is no whole batch.
+    /// The bytes here are not a complete batch.
     Broken { position: u64, problem: &'static str },
 }
 
@@ -39,15 +39,15 @@ pub(crate) struct Scanner<'a> {
     /// Where in the file the buffer starts.
     buffered_from: u64,
     window: usize,
-    /// Bytes of the batch before.
+    /// The size of the previous batch.
     last_size: usize,
 }
 
-/// Enough for one header, on one page mostly.
+/// A read size for one header, usually within one page.
 pub(crate) const WINDOW_HEADER: usize = 512;
-/// Enough for a few headers: to find one batch near an index entry.
+/// A read size for a few headers, to find a batch near an index entry.
 pub(crate) const WINDOW_LOOKUP: usize = 8 * 1024;
-/// Few calls, for walking a whole file.
+/// A large read size, to scan a whole file with few calls.
 pub(crate) const WINDOW_WHOLE: usize = 256 * 1024;
 
 impl<'a> Scanner<'a> {
@@ -103,7 +103,7 @@ impl<'a> Scanner<'a> {
         self.position
     }
 
-    /// Goes on at another position behind this one, where a batch starts.
+    /// Skips ahead to a position where a batch starts.
     pub fn go_to(&mut self, position: u64) {
         self.position = position;
     }

@@ -1,10 +1,9 @@
-//! Checking cold data again, slowly.
+//! The scrubber slowly rechecks cold data.
 //!
-//! Bits rot where nobody looks. The scrubber reads closed segments from front to back, a little at a
-//! time, and checks every batch as it is checked before it is served first (see
-//! [`verified`](super::verified)). It reads through the page cache: what is cached there is not read
-//! from the medium, so that rot under it is found when the pages have been dropped, which is also
-//! the first moment at which it could be served. Indexes are not scrubbed; they are hints.
+//! Bit rot goes unnoticed in data that is never read. The scrubber reads closed segments sequentially in small steps,
+//! with the same checks as a batch's first read (see [`verified`](super::verified)). It reads through the page cache,
+//! so corruption under cached pages is found only after their eviction, which is also the first moment at which it
+//! could be served. Indexes are not scrubbed, because they are only hints.
 
 use super::Log;
 use super::damage::Damage;
@@ -13,18 +12,18 @@ use crate::error::ReadError;
 use headwater_types::Offset;
 use std::sync::Arc;
 
-/// Where scrubbing a log goes on.
+/// The position at which scrubbing a log continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ScrubCursor {
     segment: i64,
-    /// Bytes that the segment had. One that was compacted, or cut and filled again, has others: there
-    /// `at` may be in the middle of a batch.
+    /// The segment's size when the cursor was made. It changes if the segment is compacted, or truncated and refilled,
+    /// and `at` may then be inside a batch.
     size: u64,
     at: Footing,
 }
 
 impl ScrubCursor {
-    /// At the front of the log.
+    /// The start of the log.
     pub const START: ScrubCursor = ScrubCursor::front(i64::MIN);
 
     const fn front(segment: i64) -> Self {
@@ -32,12 +31,12 @@ impl ScrubCursor {
     }
 }
 
-/// What a step of scrubbing came to.
+/// The result of one scrub step.
 #[derive(Clone, Debug)]
 pub struct ScrubStep {
     /// Bytes that were checked.
     pub bytes: u64,
-    /// Where to go on; `None` when every closed segment was checked.
+    /// Where to continue; `None` once all closed segments are checked.
     pub next: Option<ScrubCursor>,
     /// Damage that was found just now.
     pub damage: Option<Arc<Damage>>,
@@ -60,7 +59,7 @@ impl Log {
     /// one step stays within a segment.
     ///
     /// # Errors
-    /// When a file cannot be read: what is there is not known then. Go on at the front another time.
+    /// A file cannot be read, so its state is unknown. Restart from the beginning later.
     pub fn scrub(&self, cursor: ScrubCursor, budget_bytes: u64) -> Result<ScrubStep, ReadError> {
         let done = ScrubStep { bytes: 0, next: None, damage: None };
         // Deleted segments that are not gone yet are skipped.
@@ -75,7 +74,7 @@ impl Log {
         let until = from.position.saturating_add(budget_bytes.max(1));
         match self.check_on(segment, from, until)? {
             Ok(at) => {
-                // A reader of a checked range believes the index that leads into it.
+                // Check the index too, because readers trust the entries that point into a verified range.
                 let range = from.position..at.position;
                 if !self.index_leads_to_batches(segment, Some(from), range)? {
                     self.make_index_anew(segment)?;
@@ -86,7 +85,7 @@ impl Log {
                 let next = if is_through { behind } else { Some(here) };
                 Ok(ScrubStep { bytes: at.position - from.position, next, damage: None })
             }
-            // Where it begins, only the whole segment can tell.
+            // Check the whole segment to find where the damage begins.
             Err(_) => {
                 let damage = self.examine(segment)?;
                 Ok(ScrubStep { bytes: closed.size, next: behind, damage })

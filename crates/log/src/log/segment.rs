@@ -21,13 +21,13 @@ pub(crate) struct Segment {
     pub size: u64,
     /// When the file was last changed, for records without timestamps.
     pub modified_ms: i64,
-    /// Its largest timestamp, once it was asked for; -1 when no record has any.
+    /// Its largest timestamp, cached on first use; -1 if no record has one.
     pub largest_timestamp: Mutex<Option<i64>>,
     /// See [`Active::unindexed_found`].
     pub unindexed_found: OnceLock<i64>,
-    /// Largest timestamp of its first batch, once it was asked for; -1 when that has none.
+    /// The largest timestamp of its first batch, cached on first use; -1 if it has none.
     pub first_timestamp: OnceLock<i64>,
-    /// Its aborted transactions, as far as readers have asked for them.
+    /// Its aborted transactions, loaded on demand.
     pub aborted: Aborted,
     pub verified: Verified,
 }
@@ -41,23 +41,23 @@ pub(crate) struct Active {
     pub file: Option<Arc<dyn DiskFile>>,
     pub offsets: OffsetIndex,
     pub times: TimeIndex,
-    /// What of them is in their files.
+    /// How many entries of each index are already in its file.
     pub written: Written,
     /// Once the segment is in use, entries are only added.
     pub aborted: Vec<AbortedTransaction>,
-    /// Readers bring it up to `aborted`.
+    /// A summary of `aborted`, which readers update on demand.
     pub aborted_outline: Mutex<Outline>,
-    /// Checkpoints bring it up to `aborted`.
+    /// The checksum of `aborted`, which checkpoints update.
     pub aborted_checksum: Checksum,
     /// Log bytes since the last index entry.
     pub bytes_since_index: usize,
-    /// Largest timestamp of what was appended first: the segment's age counts from it.
+    /// The largest timestamp of the first batch, from which the segment's age is measured.
     pub first_timestamp: Option<i64>,
-    /// The largest timestamp that a header names, and the last offset of the first batch that has it.
+    /// The largest max timestamp in any header, and the last offset of the first batch that has it.
     pub largest: Option<(i64, i64)>,
-    /// The largest timestamp of batches whose headers name none, or -1.
+    /// The largest timestamp of the batches whose headers have no max timestamp, or -1.
     pub unindexed_timestamp: i64,
-    /// The same of all batches that were there when the headers were read for it, once that was done.
+    /// Like `unindexed_timestamp`, but cached from a scan of all headers that existed at that time.
     pub unindexed_found: OnceLock<i64>,
     /// Whether this process wrote all of it.
     pub is_from_here: bool,
@@ -76,7 +76,7 @@ pub(crate) struct Written {
     pub aborted: usize,
 }
 
-/// What is about to be appended, as far as the choice of the segment depends on it.
+/// The properties of an append that decide whether to roll the segment.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Incoming {
     pub bytes: usize,
@@ -123,7 +123,7 @@ impl Active {
             || self.relative(incoming.last).is_none()
     }
 
-    /// The time index keeps its last place for the entry that closes the segment.
+    /// The time index reserves its last slot for the entry that closes the segment.
     fn are_indexes_full(&self, config: &LogConfig) -> bool {
         let entries_max = |entry_bytes| config.segment_index_bytes as usize / entry_bytes;
         self.offsets.len() >= entries_max(offset_index::ENTRY_BYTES)
@@ -138,13 +138,13 @@ impl Active {
         waited_ms > config.segment_ms_max().saturating_sub(self.jitter_ms(config))
     }
 
-    /// Spreads the rolls of many logs; the same for a segment whenever it is asked for.
+    /// A jitter that spreads the rolls of many logs. It is constant for each segment.
     fn jitter_ms(&self, config: &LogConfig) -> i64 {
         let limit = config.segment_jitter_ms.min(config.segment_ms_max());
         if limit <= 0 {
             return 0;
         }
-        // Fibonacci hashing of what differs from log to log and from segment to segment.
+        // Fibonacci hashing of values that differ between logs and between segments.
         let seed = (self.base as u64).wrapping_add(self.created_ms as u64);
         let spread = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 1;
         spread as i64 % limit
@@ -152,7 +152,8 @@ impl Active {
 
     /// Notes the timestamps of a batch, and leaves the indexes as they are.
     pub fn note_timestamps(&mut self, head: &Head) {
-        // The first batch with the largest timestamp counts. One that was emptied has none to find.
+        // Keep the first batch with the largest timestamp. Skip emptied batches, because a lookup would find no record
+        // in them.
         if head.count > 0 && head.max_timestamp > self.largest_timestamp() {
             self.largest = Some((head.max_timestamp, head.last));
         }

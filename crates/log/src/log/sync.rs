@@ -1,12 +1,12 @@
-//! Making durable what was written.
+//! Syncs a log's appended data.
 //!
-//! One sync is under way at a time; what is written meanwhile goes with the next one. It covers the
-//! active segment, files written when a segment was closed, and folders with new names. A failed
-//! sync is final: the system may have dropped the data and would call a second try a success.
+//! Only one sync is in flight at a time, and data written meanwhile goes with the next one. A sync covers the active
+//! segment, the files written when a segment was closed, and directories with new entries. A failed sync is final,
+//! because the kernel may have dropped the data and would report success on a retry.
 //!
-//! Where the log is in a folder with a journal, small appends are kept until their sync, so that
-//! the journal can take them. Every [`CHECKPOINT_BYTES`] the log's own files are synced, with its
-//! indexes and producers as they are then: a recovery begins there.
+//! If the log directory has a journal, small appends are kept in memory until their sync, so that they can be
+//! journaled. Every [`CHECKPOINT_BYTES`], the log's own files are synced together with its indexes and a producer
+//! snapshot. Recovery starts from there.
 
 use super::Log;
 use super::index_files::IndexEnd;
@@ -21,47 +21,47 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Files and folders that a sync is to cover.
+/// The files and directories that a sync must cover.
 type Taken = (Vec<Arc<dyn DiskFile>>, Vec<PathBuf>);
 
-/// Bytes appended after which the log's own files are synced and the recovery point moves: a
-/// recovery reads about as many.
+/// After this many appended bytes, the log's own files are synced and the recovery point advances. Recovery reads about
+/// this much.
 const CHECKPOINT_BYTES: u64 = 32 << 20;
-/// A checkpoint's producer snapshot is at most this part of what was appended since the last one.
+/// A checkpoint's producer snapshot is at most 1/`SNAPSHOT_SHARE` of the bytes appended since the last checkpoint.
 const SNAPSHOT_SHARE: u64 = 16;
-/// Snapshots of checkpoints that are kept; those at the beginnings of segments stay.
+/// The number of checkpoint snapshots to keep. Snapshots at segment base offsets are always kept.
 const SNAPSHOTS_KEPT: usize = 2;
 
-/// What is durable and what is not.
+/// Tracks which of a log's data is durable.
 #[derive(Debug, Default)]
 pub(crate) struct SyncState {
     pub durable_end: EndOffset,
     /// Everything before it is durable in the log's own files; `<= durable_end`.
     pub recovery_point: EndOffset,
-    /// Files besides the active segment.
+    /// Files that need a sync, besides the active segment.
     pub files: Vec<Arc<dyn DiskFile>>,
     pub folders: BTreeSet<PathBuf>,
     /// See [`Log::adopt_unsynced_changes`].
     pub follows_recovery: bool,
-    /// Up to here [`Log::prepare_close`] has had the indexes synced.
+    /// The offset up to which [`Log::prepare_close`] has synced the indexes.
     pub indexed_end: Option<EndOffset>,
     /// Counts truncations.
     pub truncations: Arc<AtomicU64>,
-    /// For the journal.
+    /// The appends kept for the journal.
     pub unsynced: Unsynced,
     /// See [`Log::set_has_other_replicas`].
     pub has_other_replicas: bool,
     /// Appended since the last checkpoint.
     bytes_since_checkpoint: u64,
-    /// Where checkpoints have left snapshots.
+    /// The offsets of the snapshots that checkpoints have written.
     snapshots: VecDeque<i64>,
-    /// What the sync under way covers.
+    /// The end offset that the sync in flight covers.
     pub in_flight: Option<EndOffset>,
-    /// What the sync under way took from `files` and `folders`.
+    /// The entries that the sync in flight took from `files` and `folders`.
     taken: Option<Taken>,
-    /// Whether the last sync before a clean stop was begun, which covers everything. A commit of the folder that
-    /// was under way may end before it does. If another sync began then, it would find nothing to write, and the
-    /// journal would call durable what the last sync has yet to write.
+    /// Whether the final sync of a clean shutdown, which covers everything, has begun. An earlier group commit may
+    /// finish before it. No other sync may begin then, because it would find nothing to write, and the journal would
+    /// mark data as durable that the final sync has not written yet.
     pub closing: bool,
     /// Records written since the last sync began, and when the first of them was.
     pub records: u64,
@@ -69,7 +69,7 @@ pub(crate) struct SyncState {
 }
 
 impl SyncState {
-    /// Whether something is neither durable nor about to be.
+    /// Whether any data is neither durable nor covered by the sync in flight.
     pub fn is_dirty(&self, log_end: EndOffset) -> bool {
         let covered = self.in_flight.unwrap_or(self.durable_end).max(self.durable_end);
         covered < log_end || !self.files.is_empty() || !self.folders.is_empty()
@@ -81,7 +81,7 @@ impl SyncState {
         self.since_ms.get_or_insert(now_ms);
     }
 
-    /// Lets the next sync cover the files and folders of the one under way.
+    /// Lets the next sync also cover the files and directories of the sync in flight.
     pub fn take_back(&mut self) {
         let (files, folders) = self.taken.take().unwrap_or_default();
         self.files.extend(files);
@@ -95,33 +95,33 @@ impl SyncState {
 }
 
 impl Log {
-    /// End of what is on stable storage.
+    /// The end offset of the data on stable storage.
     pub fn durable_end(&self) -> EndOffset {
         self.sync.durable_end
     }
 
-    /// Everything before it is on stable storage in the log's own files: what is to be checkpointed.
+    /// The offset to checkpoint: everything before it is durable in the log's own files.
     pub fn recovery_point(&self) -> EndOffset {
         self.sync.recovery_point
     }
 
-    /// Tells the log whether other brokers hold replicas of it. If they do, a sync counts only once the folder's
-    /// journal has durably recorded how far it reaches.
+    /// Sets whether other brokers hold replicas of this log. If they do, a sync completes only once the journal has
+    /// durably recorded its end offset.
     ///
-    /// Without that record, a recovery takes damage in the last synced batch for a torn end and cuts it. The replica
-    /// would pass for complete, and if it were elected the others would cut their good copies too.
+    /// Without that record, recovery would mistake damage in the last synced batch for a torn tail and truncate it. The
+    /// replica would look complete, and if it were elected, the others would truncate their good copies too.
     /// `docs/contributing/journal.md` names an exception under "Limits".
     pub fn set_has_other_replicas(&mut self, has_other_replicas: bool) {
         self.sync.has_other_replicas = has_other_replicas;
     }
 
-    /// Whether something was written that is neither durable nor being made so.
+    /// Whether any written data is neither durable nor being synced.
     pub fn is_dirty(&self) -> bool {
         self.failure.is_none() && !self.sync.closing && self.sync.is_dirty(self.log_end)
     }
 
-    /// Whether a sync is due though nobody may wait for one: `flush.messages` or `flush.ms` ask for
-    /// it, or a segment was closed, which lets the recovery point move and frees its handles.
+    /// Whether a sync is due even if no request waits for it. That is so if `flush.messages` or `flush.ms` requires it,
+    /// or a segment was closed, because the sync then advances the recovery point and frees file handles.
     pub fn sync_due(&self, now_ms: i64) -> bool {
         let waited_ms = self.sync.since_ms.map(|since| now_ms.saturating_sub(since));
         let old = |waited_ms: i64| {
@@ -133,9 +133,8 @@ impl Log {
                 || !self.sync.files.is_empty())
     }
 
-    /// Begins to make durable what was written; `None` when there is nothing to do or a sync is
-    /// under way. Submit [`SyncPlan::task`], and give the plan back to
-    /// [`complete_sync`](Self::complete_sync) with the result.
+    /// Begins a sync; `None` if there is nothing to sync or a sync is in flight. Submit [`SyncPlan::task`], and return
+    /// the plan to [`complete_sync`](Self::complete_sync) with the result.
     pub fn begin_sync(&mut self) -> Option<SyncPlan> {
         if self.sync.in_flight.is_some() || !self.is_dirty() {
             return None;
@@ -146,7 +145,7 @@ impl Log {
         // A recovery takes the epochs before the recovery point from their file.
         let epochs_written = self.write_epochs().is_ok();
         let is_adopted = self.adopt_unsynced_changes().is_ok();
-        // A removal that is not durable holds up the next one.
+        // Bypass the journal after a segment removal, because an unsynced removal delays the next one.
         if self.removal_unsynced || !self.config.journaled {
             self.sync.unsynced.give_up();
         }
@@ -172,8 +171,8 @@ impl Log {
         })
     }
 
-    /// A killed process may have cut the active segment or removed a snapshot, and not synced that. So the first sync after a
-    /// recovery covers that segment and the folder.
+    /// A killed process may have truncated the active segment or removed a snapshot without syncing. So the first sync
+    /// after a recovery covers that segment and the directory.
     pub(super) fn adopt_unsynced_changes(&mut self) -> Result<(), DiskError> {
         if let Some(active) = self.active.as_ref().filter(|_| self.sync.follows_recovery) {
             if active.file.is_none() {
@@ -191,7 +190,7 @@ impl Log {
         self.sync.recovery_point >= self.log_end || self.sync.in_flight == Some(self.log_end)
     }
 
-    /// What is wrong where the active segment was written since the last sync and its file was closed.
+    /// Returns an error if the active segment has unsynced records but its file was closed.
     fn unsynced_without_file(&self) -> Option<DiskError> {
         let active = self.active.as_ref()?;
         let is_lost = active.file.is_none() && active.size > 0;
@@ -202,7 +201,7 @@ impl Log {
     }
 
     fn journalable(&mut self) -> Option<Arc<Journalable>> {
-        // The journal's note of a durable end promises records, and a log without segments has none.
+        // Skip the journal for a log without segments, because a recorded durable end implies that records exist.
         self.segments().next()?;
         let journal = Arc::clone(self.journal.as_ref()?);
         let (extents, retained) = self.sync.unsynced.take().unzip();
@@ -225,8 +224,8 @@ impl Log {
                 || buggify::fires("log: a checkpoint is due"))
     }
 
-    /// Writes what a recovery needs to begin at the log's end; the sync that follows makes it
-    /// durable. Where it fails the recovery begins earlier: all of it can be made anew.
+    /// Writes the files that let recovery start at the log end. The following sync makes them durable. On failure,
+    /// recovery just starts earlier, because all of them can be rebuilt.
     fn write_checkpoint(&mut self) {
         self.sync.bytes_since_checkpoint = 0;
         self.sync.unsynced.give_up();
@@ -244,7 +243,7 @@ impl Log {
             && !self.segments().any(|(base, _)| base == old)
         {
             let task = DiskTask::Unlink(self.path(old, FileKind::Snapshot));
-            // Where the queue is full the next start removes it.
+            // If the queue is full, the next startup removes the snapshot.
             let _ = self.disk.submit(NO_TOKEN, task);
         }
     }
@@ -252,7 +251,7 @@ impl Log {
     /// Ends a sync. Returns the durable end.
     ///
     /// # Errors
-    /// When the sync failed, which is final: nothing is appended any more.
+    /// The sync failed. That is final, and the log rejects all further appends.
     pub fn complete_sync(
         &mut self,
         plan: SyncPlan,
@@ -264,7 +263,7 @@ impl Log {
             return Err(self.fail(error));
         }
         if let Some(failure) = &self.failure {
-            // What failed meanwhile may have been dropped before this sync could write it.
+            // A failure in the meantime may have dropped data before this sync could write it.
             return Err(failure.clone());
         }
         if plan.folders.contains(&self.folder) && !self.sync.folders.contains(&self.folder) {
@@ -297,7 +296,7 @@ impl Log {
 
     /// Begins a sync of everything, in the log's own files.
     pub(super) fn begin_last_sync(&mut self) -> Option<SyncPlan> {
-        // A sync under way elsewhere is not waited for: what it took is synced here too.
+        // Do not wait for a sync in flight. Sync its files here too.
         self.sync.in_flight = None;
         self.sync.take_back();
         if self.is_dirty() {

@@ -1,4 +1,4 @@
-//! The newest batches of a log: where they are, and the bytes of small ones.
+//! The tail cache: the positions of a log's newest batches, and the bytes of small ones.
 //!
 //! Small batches are copied once into a block, which serves the write and the consumers at the end
 //! of the log. The copies are slices of blocks, so that a batch of 1 KB never keeps a network
@@ -10,11 +10,11 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Sets from this size on are not copied; readers get them from the page cache by sendfile.
+/// Appends of at least this size are not copied. Readers get them from the page cache by sendfile.
 pub(crate) const COPIED_BYTES_MAX: usize = 16 * 1024;
-/// Batches whose place is remembered.
+/// The most batches whose positions are cached.
 const BATCHES_MAX: usize = 128;
-/// Bytes of batches held.
+/// The most batch bytes that one log caches.
 const HELD_BYTES_MAX: usize = 64 * 1024;
 /// The first block of a log; later ones double until [`BLOCK_BYTES_MAX`]. It is small, because a broker may have
 /// thousands of logs that get a record now and then.
@@ -37,21 +37,21 @@ impl TailBatch {
     }
 }
 
-/// Memory that the tails of a folder's logs hold together.
+/// The total memory of the tail caches in a log directory.
 #[derive(Debug, Default)]
 pub(crate) struct TailBudget {
     held_bytes: AtomicUsize,
 }
 
-/// Bytes that the tails of a folder's logs may hold together: a thousand busy logs. Beyond it the
-/// newest batches are read from the page cache, like older ones.
+/// The limit for all tail caches of a log directory, enough for a thousand busy logs. Beyond it, the newest batches are
+/// read from the page cache like older ones.
 const FOLDER_BYTES_MAX: usize = 64 << 20;
 
 /// The newest batches, oldest first; each starts where the one before ends.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
     batches: VecDeque<TailBatch>,
-    /// So many of the oldest have no bytes, at least.
+    /// At least this many of the oldest batches have no cached bytes.
     released: usize,
     held_bytes: usize,
     block: BytesMut,
@@ -71,7 +71,7 @@ impl Tail {
         }
     }
 
-    /// Copies pieces into the block, one behind the other.
+    /// Concatenates `pieces` into the block.
     pub fn copy<'a>(&mut self, pieces: impl Iterator<Item = &'a [u8]>, bytes: usize) -> Bytes {
         if self.block.capacity() - self.block.len() < bytes {
             let next = (self.block_bytes * 2).clamp(BLOCK_BYTES_MIN, BLOCK_BYTES_MAX).max(bytes);
@@ -84,7 +84,7 @@ impl Tail {
         self.block.split().freeze()
     }
 
-    /// Adds a batch that was written at a position. What does not continue the tail replaces it.
+    /// Adds a batch that was written at `position`. Clears the cache first if the batch does not follow the last one.
     pub fn push(&mut self, head: &Head, position: u64, bytes: Option<Bytes>) {
         if self.batches.back().is_some_and(|last| last.end() != position) {
             self.clear();
@@ -107,7 +107,7 @@ impl Tail {
         }
     }
 
-    /// Lets go of the bytes of the oldest batches.
+    /// Releases the cached bytes of the oldest batches.
     fn let_go_of(&mut self, bytes_min: usize) {
         let mut bytes = 0;
         while bytes < bytes_min
@@ -134,8 +134,8 @@ impl Tail {
         self.budget.held_bytes.fetch_sub(bytes, Ordering::Relaxed);
     }
 
-    /// The batch that holds an offset or the next one behind it, and those behind that; `None` when
-    /// the offset is before the tail.
+    /// The batches from the one that holds `offset`, or the next one, to the end; `None` if the offset is older than
+    /// the cache.
     pub fn from(&self, offset: i64) -> Option<impl Iterator<Item = &TailBatch>> {
         self.batches.front().filter(|first| first.base <= offset)?;
         // Most readers want the newest batch or the next one, and a search would touch cold memory.

@@ -1,4 +1,5 @@
-//! A log's part in tiered storage: it hands out closed segments, and starts behind records that it has never had.
+//! A log's part in tiered storage: it provides closed segments for upload, and can start after records that it never
+//! held.
 
 use super::Log;
 use super::names::FileKind;
@@ -102,7 +103,8 @@ impl Log {
         self.epochs.entries().iter().map(|entry| (LeaderEpoch(entry.epoch), Offset(entry.start)))
     }
 
-    /// No record before the log's start has a later epoch. It is not stored, so an opening takes the first epoch for it.
+    /// An upper bound for the leader epoch of the records before the log start. It is not stored, so a reopened log
+    /// uses its first epoch.
     pub fn epoch_before_start(&self) -> Option<LeaderEpoch> {
         self.epoch_before_start
     }
@@ -141,7 +143,8 @@ impl Log {
         })
     }
 
-    /// A snapshot of the producers that a copy from `start` on would not meet. `None` if there are none.
+    /// A snapshot of the idle producers, which a replica that copies from `start` on would not see. `None` if there are
+    /// none.
     pub fn idle_producers(&self, start: Offset) -> Option<Bytes> {
         self.producers.snapshot_of_idle(start).map(Bytes::from)
     }
@@ -150,7 +153,7 @@ impl Log {
     /// snapshot at `start`. No crash leaves the new start without them.
     ///
     /// # Errors
-    /// The same, or the snapshot is damaged.
+    /// As for `truncate_fully_and_start_at`, or the snapshot is damaged.
     pub fn start_at_snapshot(
         &mut self,
         start: Offset,

@@ -66,7 +66,7 @@ impl TimeIndex {
         self.to_bytes_from(0)
     }
 
-    /// The bytes of the entries behind the first few.
+    /// Serialises the entries after the first `skipped`.
     pub fn to_bytes_from(&self, skipped: usize) -> Vec<u8> {
         self.entries.iter().skip(skipped).flat_map(|entry| entry.to_bytes()).collect()
     }
@@ -87,8 +87,7 @@ impl TimeIndex {
         self.entries.last().copied()
     }
 
-    /// The last entry before the first one whose timestamp is wanted: one that is at least
-    /// something.
+    /// The last entry whose timestamp does not satisfy `wanted`, which must test a lower bound.
     pub fn before_where(&self, wanted: impl Fn(i64) -> bool) -> Option<Entry> {
         let behind = self.entries.partition_point(|entry| !wanted(entry.timestamp));
         self.entries.get(behind.checked_sub(1)?).copied()

@@ -1,4 +1,4 @@
-//! Cutting the end of a log off, when its records turn out not to be the leader's.
+//! Truncates a log that has diverged from the leader's.
 //!
 //! A truncation is durable when it returns. [`truncations`](super::truncations) has the order of its steps and syncs.
 
@@ -17,19 +17,19 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// Where a log is to end.
+/// The target of a truncation.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cut {
     /// The segment that becomes the last one.
     pub segment: i64,
-    /// Its bytes afterwards.
+    /// Its size after the truncation.
     pub size: u64,
     pub end: EndOffset,
 }
 
-/// Tells whether a log was cut since [`Log::watch_truncations`]. Needs no lock of the log.
+/// Detects whether a log was truncated since [`Log::watch_truncations`], without the log's lock.
 ///
-/// A cut shortens a file in place. So a slice of a file that is read without the lock may hold newer records.
+/// A truncation shortens a file in place, so a file slice that is read without the lock may hold newer records.
 #[derive(Debug)]
 pub struct TruncationWatch {
     count: Arc<AtomicU64>,
@@ -37,21 +37,21 @@ pub struct TruncationWatch {
 }
 
 impl TruncationWatch {
-    /// Whether a cut has begun. If none has, bytes that were read before this call are the log's old ones.
+    /// Whether a truncation has begun. If not, the bytes read before this call are still the original ones.
     pub fn was_cut(&self) -> bool {
         self.count.load(Ordering::SeqCst) != self.before
     }
 }
 
 impl Log {
-    /// Begins to watch for cuts.
+    /// Starts watching for truncations.
     pub fn watch_truncations(&self) -> TruncationWatch {
         let count = Arc::clone(&self.sync.truncations);
         TruncationWatch { before: count.load(Ordering::SeqCst), count }
     }
 
-    /// Cuts off every record at or behind `end` (and the whole batch that holds it), and forgets
-    /// epochs that begin there. Durable when it returns.
+    /// Removes every record at or after `end`, including the whole batch that holds `end`, and drops the epochs that
+    /// begin there. Durable on return.
     ///
     /// The checkpointed recovery point must be lowered before anything is appended again: see
     /// [`LogFolder::write_checkpoints`](crate::LogFolder::write_checkpoints).
@@ -62,7 +62,8 @@ impl Log {
         Self::truncate_all([(self, end)], now_ms)
     }
 
-    /// Finds the place of a cut. `None` if no record is to go, or if all were and are gone now.
+    /// Finds the truncation point. `None` if no record must be removed, or if this call has already truncated the whole
+    /// log.
     pub(super) fn plan_cut(
         &mut self,
         end: EndOffset,
@@ -70,8 +71,8 @@ impl Log {
     ) -> Result<Option<Cut>, ChangeError> {
         self.check_not_failed()?;
         if end >= self.log_end {
-            // An epoch without records may be another one for the leader: as long as it stayed the two
-            // would never agree (KAFKA-10706).
+            // Drop an epoch without records, because the leader may have a different one there, and the two would never
+            // agree (KAFKA-10706).
             self.epochs_dirty |= self.epochs.truncate_from_end(self.log_end);
             return Ok(None);
         }
@@ -81,22 +82,22 @@ impl Log {
         };
         self.end_swap().map_err(ChangeError::Offline)?;
         self.forget_positions();
-        // The rest ends before the batch that goes, or (where offsets are missing) somewhere in
-        // the segment: nobody must look for more after a crash.
+        // The log will end before the first removed batch or, if offsets are missing, somewhere in the segment. Use a
+        // lower bound, so that recovery does not expect more records after a crash.
         let (size, end) = match self.find(segment, end.next()) {
             Ok(Some(batch)) => (batch.position, end.min(EndOffset(batch.head.base))),
             Ok(None) => (self.segment_size(segment), EndOffset(segment)),
             Err(error) => return Err(ChangeError::Offline(self.change_failed(error.into()))),
         };
-        // If its index is damaged, the segment must be walked while it is whole.
+        // Load the aborted transactions now, because a damaged index must be rebuilt while the segment is still whole.
         self.aborted_in(segment)?;
         Ok(Some(Cut { segment, size, end }))
     }
 
-    /// Drops everything and goes on at `start`. Durable when it returns.
+    /// Removes all records and restarts the log at `start`. Durable on return.
     ///
     /// # Errors
-    /// When a file cannot be changed. If only room is missing the log goes on with its old start, and may be
+    /// A file cannot be changed. If the disk is only full, the log stays online with its old start offset, and may be
     /// empty.
     pub fn truncate_fully_and_start_at(
         &mut self,
@@ -106,7 +107,7 @@ impl Log {
         self.start_over(start, None, now_ms)
     }
 
-    /// The same, and stores a producer snapshot at `start`.
+    /// Like `truncate_fully_and_start_at`, and stores a producer snapshot at `start`.
     pub(super) fn start_over(
         &mut self,
         start: Offset,
@@ -132,12 +133,12 @@ impl Log {
         self.check_sound().map_err(ChangeError::Damaged)
     }
 
-    /// Whether the log can go on after [`Log::restart_at`] has ended with `error`.
+    /// Whether the log stays online after [`Log::restart_at`] has failed with `error`.
     pub(super) fn survives(&self, error: &DiskError) -> bool {
         error.lacks_only_room() && self.failure.is_none()
     }
 
-    /// Half a change leaves files that do not fit the state in memory, so the log fails for good.
+    /// Takes the log offline, because a partial change leaves files that do not match the state in memory.
     pub(super) fn change_failed(&mut self, error: OpenError) -> DiskError {
         let error = match error {
             OpenError::Disk(error) => error,
@@ -146,7 +147,7 @@ impl Log {
         self.fail(error)
     }
 
-    /// Makes the first change of a cut. Returns the folder to sync.
+    /// The first step of a truncation: removes the later segments. Returns the directory to sync.
     pub(super) fn drop_segments_behind(&mut self, cut: Cut) -> PathBuf {
         self.sync.durable_end = self.sync.durable_end.min(cut.end);
         self.sync.recovery_point = self.sync.recovery_point.min(cut.end);
@@ -158,7 +159,7 @@ impl Log {
         self.folder.clone()
     }
 
-    /// Returns the file to sync.
+    /// Truncates the segment's file, and returns it for the sync.
     pub(super) fn shorten(&self, cut: Cut) -> Result<Arc<dyn DiskFile>, OpenError> {
         let path = self.path(cut.segment, FileKind::Log);
         self.disk.forget_shared(&path);
@@ -167,8 +168,8 @@ impl Log {
         Ok(file)
     }
 
-    /// Makes a segment the active one, walking it for its indexes. Those of the active one are kept as far as they
-    /// are right: followers cut their logs while producers wait for them.
+    /// Makes a segment the active one, and rebuilds its indexes by a scan. If it was already active, its valid index
+    /// entries are kept, because producers wait while followers truncate.
     fn reactivate(
         &mut self,
         base: i64,
@@ -205,8 +206,8 @@ impl Log {
         Ok(())
     }
 
-    /// What the indexes of the active segment say of it up to their last entry before a cut. `None` where that entry
-    /// does not lead to a sound batch.
+    /// The active segment's state up to its last index entry before the truncation point. `None` if that entry does not
+    /// point to an intact batch.
     fn front_of(
         &self,
         old: Active,
@@ -243,12 +244,12 @@ impl Log {
         Ok(Some(front))
     }
 
-    /// Brings everything else to the new end. The next sync makes that durable.
+    /// Updates the indexes, epochs and producer state for the new log end. The next sync makes that durable.
     pub(super) fn finish_cut(&mut self, cut: Cut, now_ms: i64) -> Result<(), OpenError> {
         self.log_end = EndOffset(cut.segment);
         self.reactivate(cut.segment, cut.size, cut.end, now_ms)?;
         if self.log_end.0 < self.log_start.0 {
-            // The batch that held the cut also held the log's first record.
+            // The batch at the truncation point also held the log's first record.
             return self.restart_at(self.log_start, now_ms);
         }
         let file = self.disk.open(&self.path(cut.segment, FileKind::Log), OpenMode::ReadWrite)?;
@@ -277,8 +278,8 @@ impl Log {
             .collect())
     }
 
-    /// Removes all segments and begins an empty one. Two steps need room: the journal's note comes before any change,
-    /// and the new segment after all of them.
+    /// Removes all segments and starts an empty one. Two steps need disk space: the journal frame comes before any
+    /// change, and the new segment after all of them.
     pub(super) fn restart_at(&mut self, start: Offset, now_ms: i64) -> Result<(), OpenError> {
         self.restart_with(start, None, now_ms)
     }
@@ -293,7 +294,7 @@ impl Log {
         let bases: Vec<i64> = self.segments().map(|(base, _)| base).collect();
         let had_files = !bases.is_empty();
         if let Some(journal) = &self.journal {
-            // Until the new segment is there nothing is known to be.
+            // Record a durable end of 0, because nothing is known to exist until the new segment does.
             let all = Fact::Truncated { base: -1, position: 0, end: EndOffset(0) };
             journal.truncate(&[(&self.identity, all)])?;
         }
@@ -308,10 +309,11 @@ impl Log {
         let epochs = std::mem::take(&mut self.epochs);
         self.epochs_dirty |= !epochs.entries().is_empty();
         if had_files {
-            // The last of the old segments and the new one would make a log with a gap.
+            // Make the removals durable first, or a crash could leave an old segment and the new one with a gap between
+            // them.
             self.finish_removal().map_err(|error| self.change_failed(error))?;
         }
-        // Only the name of a segment tells the next start where an empty log begins.
+        // Only a segment's name records the start offset of an empty log for the next startup.
         if had_files || start > Offset(0) {
             // The snapshot is durable first, so that no crash leaves the segment without it.
             if let Some(snapshot) = snapshot {
@@ -365,7 +367,7 @@ impl Log {
         let largest = old.newest_timestamp();
         if let Some(file) = old.file {
             if self.config.preallocate {
-                // Gives back what was reserved and not used. It is only space.
+                // Release the unused preallocated space. A failure only wastes space.
                 let _ = file.set_length(old.size);
             }
             self.sync.files.push(file);
@@ -385,13 +387,15 @@ impl Log {
         self.sealed.insert(old.base, segment);
     }
 
-    /// Forgets where things are, and disowns a sync that is under way.
+    /// Drops the cached positions, and invalidates the sync in flight.
     fn forget_positions(&mut self) {
         self.cursors.clear();
         self.sync.indexed_end = None;
-        // Before the journal learns of it: a commit under way looks at the count once it may write.
+        // Increment before the truncation is journaled, because a commit in flight checks the count once it holds the
+        // journal's writer.
         self.sync.truncations.fetch_add(1, Ordering::SeqCst);
-        // That commit may now leave the log out, and a full disk may still refuse the cut.
+        // Requeue that commit's files, because it may now skip this log, and a full disk may still make the truncation
+        // fail.
         self.sync.take_back();
         self.sync.unsynced.give_up();
         if let Some(active) = &mut self.active {

@@ -1,9 +1,9 @@
-//! The order in which logs are cut. Any number of logs of a folder share these syncs:
+//! The order of a truncation's steps. Any number of logs in a log directory share these syncs:
 //!
-//! 1. The journal notes the cuts, so that a replay does not restore the records.
-//! 2. The segments behind each cut go. They go first, so that a crash leaves no log with a gap.
-//! 3. The segment that holds the cut is shortened.
-//! 4. Epochs and producer snapshots follow.
+//! 1. The journal records the truncations, so that a replay does not restore the records.
+//! 2. The segments after each truncation point are removed. This comes first, so that a crash leaves no log with a gap.
+//! 3. The segment that holds the truncation point is shortened.
+//! 4. The leader epochs and producer snapshots are updated.
 //! 5. If the logs have other replicas, the journal notes how far they are durable.
 
 use super::Log;
@@ -15,14 +15,14 @@ use headwater_types::EndOffset;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// A log with its cut; `None` if only epochs without records go.
+/// A log and its truncation point; `None` if only epochs without records are dropped.
 type Member<'a> = (&'a mut Log, Option<Cut>);
 
 impl Log {
     /// [`Log::truncate_to`] for many logs at once, as after a failover.
     ///
     /// # Errors
-    /// The first error of any log. The other logs are cut all the same.
+    /// The first error of any log. The other logs are still truncated.
     pub fn truncate_all<'a>(
         logs: impl IntoIterator<Item = (&'a mut Log, EndOffset)>,
         now_ms: i64,
@@ -71,7 +71,8 @@ fn note_cuts(members: &[Member<'_>]) -> Result<(), DiskError> {
     }
 }
 
-/// An error is one of all members. The error of one member becomes its failure.
+/// Truncates logs that share a journal. A returned error applies to all of them. An error of a single log takes only
+/// that log offline.
 fn cut_together(members: &mut [Member<'_>], now_ms: i64) -> Result<(), DiskError> {
     let Some((first, _)) = members.first() else { return Ok(()) };
     let (disk, journal) = (Arc::clone(&first.disk), first.journal.clone());
@@ -100,13 +101,13 @@ fn cut_together(members: &mut [Member<'_>], now_ms: i64) -> Result<(), DiskError
         None => plans.try_for_each(|plan| plan.run(&*disk)),
     };
     for (log, plan) in syncing {
-        // The log keeps an error as its failure.
+        // The log stores any error in its `failure`.
         let _ = log.complete_sync(plan, synced.clone());
     }
     Ok(())
 }
 
-/// Does one step of each cut that has not failed, and collects the results.
+/// Runs one truncation step on each log that has not failed, and collects the results.
 fn each_cut<T>(
     members: &mut [Member<'_>],
     step: impl Fn(&mut Log, Cut) -> Result<T, OpenError>,

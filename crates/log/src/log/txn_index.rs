@@ -21,7 +21,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Vec<AbortedTransaction>> {
     entries.filter(|entries| rest.is_empty() && entries.is_sorted_by(|a, b| a.last < b.last))
 }
 
-/// Reads the entries at the front of a file that make sense.
+/// Parses the valid entries at the start of a file.
 pub(crate) fn parse_front(bytes: &[u8]) -> Vec<AbortedTransaction> {
     let mut entries: Vec<AbortedTransaction> = Vec::new();
     for entry in bytes.as_chunks::<ENTRY_BYTES>().0.iter().map_while(|bytes| parse_entry(bytes)) {
@@ -46,7 +46,7 @@ fn parse_entry(bytes: &[u8]) -> Option<AbortedTransaction> {
     (is_written && version == 0 && entry.first <= entry.last && entry.first.0 >= 0).then_some(entry)
 }
 
-/// A file's bytes.
+/// Serialises an index.
 pub(crate) fn to_bytes(entries: &[AbortedTransaction]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(entries.len() * ENTRY_BYTES);
     for entry in entries {
@@ -63,7 +63,7 @@ pub(crate) fn checksum(index: &[u8]) -> Vec<u8> {
     checksum_bytes(index.len(), crc32c(index))
 }
 
-/// The same for an index that grows.
+/// An incremental checksum for a growing index.
 #[derive(Debug, Default)]
 pub(crate) struct Checksum {
     entries_count: usize,
@@ -87,7 +87,7 @@ fn checksum_bytes(length: usize, crc: u32) -> Vec<u8> {
     [&(length as u64).to_be_bytes()[..], &crc.to_be_bytes()].concat()
 }
 
-/// Whether an index begins with the bytes that a checksum was made of.
+/// Whether a prefix of the index matches the stored length and checksum.
 pub(crate) fn fits(index: &[u8], stored: &[u8]) -> bool {
     let length = i64_at(stored, 0).and_then(|length| usize::try_from(length).ok());
     length.and_then(|length| index.get(..length)).is_some_and(|front| checksum(front) == stored)

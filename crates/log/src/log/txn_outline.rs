@@ -1,8 +1,8 @@
 //! A summary of a segment's aborted transactions, so that a fetch looks at a few blocks of them.
 //!
-//! The entries are in the order of their markers, and a fetch also needs those that begin in its range and end much later.
-//! Their last stable offsets cannot end that search early: one open transaction holds them all back, and followers of earlier
-//! releases wrote too high ones. So each block knows where its transactions begin.
+//! The entries are in marker order, and a fetch also needs those that begin in its range and end much later. Their last
+//! stable offsets cannot end that search early: one open transaction holds them all back, and followers of earlier
+//! releases wrote values that were too high. So each block records where its transactions begin.
 
 use super::types::AbortedTransaction;
 use headwater_types::{EndOffset, Offset};
@@ -23,9 +23,9 @@ pub(crate) struct Outline {
 #[derive(Debug)]
 struct Block {
     last_marker: Offset,
-    /// The earliest beginning of its transactions.
+    /// The lowest first offset of its transactions.
     first: Offset,
-    /// The same over this block and all later ones.
+    /// The lowest first offset in this block and all later ones.
     first_onward: Offset,
 }
 

@@ -1,4 +1,4 @@
-//! What goes into and comes out of a [`Log`](super::Log).
+//! The argument and result types of [`Log`](super::Log).
 
 use crate::disk::{Disk, DiskError, DiskFile, DiskTask, FileSlice};
 use crate::journal::{Commit, Journalable};
@@ -9,30 +9,30 @@ use headwater_types::{
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Whose log it is.
+/// The topic and partition of a log.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct LogIdentity {
-    /// The topic's name: part of the folder's name.
+    /// The topic's name, which is part of the directory's name.
     pub topic: String,
-    /// The topic's id, written into the folder.
+    /// The topic's id, which is stored in the directory.
     pub topic_id: TopicId,
     /// The partition.
     pub partition: PartitionIndex,
 }
 
 impl LogIdentity {
-    /// The folder's name, e.g. `orders-3`.
+    /// The partition directory's name, e.g. `orders-3`.
     pub fn folder_name(&self) -> String {
         format!("{}-{}", self.topic, self.partition)
     }
 }
 
-/// What the checkpoints of a log folder said about a log.
+/// A log's offsets from the checkpoints of its log directory.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Checkpointed {
     /// Everything before it is on stable storage, in the log's own files.
     pub recovery_point: EndOffset,
-    /// Everything before it is on stable storage; the recovery point where nothing else is known.
+    /// Everything before it is on stable storage. It equals the recovery point if nothing more is known.
     pub known_end: EndOffset,
     /// Records before it were deleted, though their segment may still be there.
     pub log_start: Offset,
@@ -41,18 +41,18 @@ pub struct Checkpointed {
 }
 
 impl Checkpointed {
-    /// Whether there must be records.
+    /// Whether these offsets show that the log has durable records.
     pub(crate) fn promises_records(&self) -> bool {
         self.known_end.max(self.recovery_point) > self.log_start.as_end()
     }
 }
 
-/// What is known about how a log was left.
+/// How a log was last shut down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenKind {
-    /// The folder was stopped cleanly: nothing is scanned.
+    /// The log directory was shut down cleanly, so nothing is scanned.
     AfterCleanStop(Checkpointed),
-    /// It was not, or nobody knows: what is behind the recovery point is checked batch by batch.
+    /// The shutdown was unclean or unknown, so the data after the recovery point is checked batch by batch.
     AfterCrash(Checkpointed),
 }
 
@@ -65,7 +65,7 @@ impl OpenKind {
         cleaned_to: Offset(0),
     });
 
-    /// What the checkpoints said.
+    /// The checkpointed offsets.
     pub fn checkpointed(self) -> Checkpointed {
         match self {
             Self::AfterCleanStop(checkpointed) | Self::AfterCrash(checkpointed) => checkpointed,
@@ -73,16 +73,16 @@ impl OpenKind {
     }
 }
 
-/// What was done to a log that was not stopped cleanly.
+/// A summary of a log's recovery after an unclean shutdown.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Recovered {
     /// Bytes that were checked batch by batch.
     pub walked_bytes: u64,
-    /// Bytes that were torn and cut off.
+    /// Bytes that were truncated as a torn tail.
     pub cut_bytes: u64,
 }
 
-/// Who appends, which says what is checked.
+/// The source of an append, which decides how it is validated.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Origin {
     /// A client's Produce request: exactly one batch, everything is checked.
@@ -95,7 +95,7 @@ pub enum Origin {
 /// How to append as leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct AppendOptions {
-    /// Who appends.
+    /// The source of the append.
     pub origin: Origin,
 }
 
@@ -108,20 +108,20 @@ pub struct Appended {
     pub last: Offset,
     /// The leader epoch of the last record.
     pub epoch: LeaderEpoch,
-    /// The broker's time, when the topic's records carry that.
+    /// The broker's time, if the topic uses log-append time.
     pub log_append_time: Option<i64>,
     /// The log's first offset.
     pub log_start: Offset,
     /// The log's end afterwards.
     pub end: EndOffset,
-    /// The batch was one of the producer's last five: nothing was appended, the offsets are those
-    /// of the first time.
+    /// The batch was a duplicate of one of the producer's last five. Nothing was appended, and the offsets are the
+    /// original ones.
     pub duplicate: bool,
     /// Bytes appended.
     pub bytes: usize,
     /// Records appended.
     pub records: u64,
-    /// A new segment was begun: waiting fetches are answered.
+    /// The log rolled to a new segment, so waiting fetches are answered.
     pub rolled: bool,
 }
 
@@ -130,9 +130,9 @@ pub struct Appended {
 pub struct ReadLimit {
     /// Stop before this many bytes are exceeded.
     pub max_bytes: usize,
-    /// But give the first batch whatever its size.
+    /// Return the first batch even if it exceeds `max_bytes`.
     pub at_least_one: bool,
-    /// Give no batch that has a record at or behind this offset.
+    /// Return no batch with a record at or after this offset.
     pub upper: EndOffset,
 }
 
@@ -150,27 +150,27 @@ pub enum ReadSlice {
 pub struct Read {
     /// The batches, in order.
     pub slices: Vec<ReadSlice>,
-    /// Their size in all; 0 when there is nothing to read below the upper bound.
+    /// Their total size; 0 if there is nothing to read below the upper bound.
     pub bytes: usize,
-    /// Offset of the first record of the first batch; where nothing was read, the offset asked for.
+    /// The base offset of the first batch, or the requested offset if nothing was read.
     pub first: Offset,
-    /// Where to go on reading.
+    /// The offset for the next read.
     pub next: Offset,
 }
 
-/// What a sync that was begun will make durable.
+/// The data that a started sync will make durable.
 #[derive(Clone, Debug)]
 pub struct SyncPlan {
     pub(crate) end: EndOffset,
-    /// Counts truncations: a sync that began before one says nothing about what came after it.
+    /// The log's truncation count at the start. A sync that began before a truncation does not cover later appends.
     pub(crate) truncations: u64,
     pub(crate) files: Vec<Arc<dyn DiskFile>>,
     pub(crate) folders: Vec<PathBuf>,
-    /// What of it the folder's journal may take.
+    /// The part that the log directory's journal may handle.
     pub(crate) journalable: Option<Arc<Journalable>>,
-    /// Everything before its end is in the log's own files then.
+    /// Whether the sync makes everything before its end durable in the log's own files.
     pub(crate) moves_recovery_point: bool,
-    /// It cannot make the log durable: a file that was written is not among its files.
+    /// Set if the plan cannot make the log durable, because a written file is missing from `files`.
     pub(crate) broken: Option<DiskError>,
 }
 
@@ -186,13 +186,13 @@ impl SyncPlan {
         Some(self.journalable.as_ref()?.extents.as_ref()?.iter().map(|extent| extent.bytes).sum())
     }
 
-    /// Syncs that it takes in the log's own files.
+    /// The number of syncs needed if the log's own files are synced.
     pub(crate) fn syncs_count(&self) -> usize {
         self.files.len() + self.folders.len()
     }
 
-    /// What to submit to the disk to have it in the log's own files. Several logs of a folder are
-    /// synced together by [`LogFolder::commit_task`](crate::LogFolder::commit_task).
+    /// The disk task that syncs the log's own files. [`LogFolder::commit_task`](crate::LogFolder::commit_task) syncs
+    /// several logs of a log directory together.
     pub fn task(&self) -> DiskTask {
         if let Some(of) = &self.journalable {
             return DiskTask::Commit(Commit::in_own_files(&of.journal, self.clone()));
@@ -200,17 +200,16 @@ impl SyncPlan {
         DiskTask::Sync { files: self.files.clone(), folders: self.folders.clone() }
     }
 
-    /// Does it on this thread.
+    /// Runs the sync on the calling thread.
     ///
     /// # Errors
-    /// When a sync fails: hand it to [`Log::complete_sync`](super::Log::complete_sync) all the
-    /// same.
+    /// A sync failed. Pass the error to [`Log::complete_sync`](super::Log::complete_sync) anyway.
     pub fn run(&self, disk: &dyn Disk) -> Result<(), DiskError> {
         disk.run(&self.task())
     }
 }
 
-/// What [`Log::apply_retention`](super::Log::apply_retention) did.
+/// The result of [`Log::apply_retention`](super::Log::apply_retention).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RetentionOutcome {
     /// Segments taken out of the log.
@@ -224,7 +223,7 @@ pub struct RetentionOutcome {
 /// A record's offset with its timestamp.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TimestampedOffset {
-    /// Where it stands.
+    /// Its offset.
     pub offset: Offset,
     /// Its timestamp in ms.
     pub timestamp: i64,
@@ -235,7 +234,7 @@ pub struct TimestampedOffset {
 /// A producer that the log remembers: a line of DescribeProducers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ActiveProducer {
-    /// Who.
+    /// The producer id.
     pub producer: ProducerId,
     /// Its latest epoch.
     pub epoch: ProducerEpoch,
@@ -252,11 +251,11 @@ pub struct ActiveProducer {
 /// A transaction whose records a read-committed consumer must skip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AbortedTransaction {
-    /// Whose.
+    /// The producer id.
     pub producer: ProducerId,
-    /// Its first record.
+    /// The offset of its first record.
     pub first: Offset,
-    /// Its marker.
+    /// The offset of its abort marker.
     pub last: Offset,
     /// The last stable offset when it was aborted.
     pub last_stable: EndOffset,

@@ -1,4 +1,4 @@
-//! Keeps a leader from opening a transaction that nobody will end (KIP-890).
+//! Prevents hanging transactions on the leader (KIP-890).
 //!
 //! Before a producer's first batch of a transaction, the leader asks the coordinator whether the partition belongs to it.
 //! The transaction may end while the answer is on its way. If its marker raises the epoch, the batch is refused as stale.
@@ -11,7 +11,7 @@ use crate::error::AppendError;
 use headwater_protocol::records::{BatchHeader, EndTransactionMarker};
 use headwater_types::{EndOffset, LeaderEpoch, ProducerEpoch, ProducerId};
 
-/// The moment before a leader has asked the coordinator. It holds within one leader epoch.
+/// The log end just before the leader asked the coordinator. It is valid only within one leader epoch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Verification {
     log_end: EndOffset,
@@ -56,7 +56,8 @@ impl Log {
     ) -> Result<(), AppendError> {
         let (producer, epoch) = (batch.producer_id, batch.producer_epoch);
         let ended_at = self.producers.get(producer.0).map_or(-1, |known| known.ended_at);
-        // A log that was opened since does not know where its markers stand. Only the end of a move between folders does that.
+        // A log that was reopened since has forgotten its markers' offsets. Only the end of a move between log
+        // directories reopens it.
         let holds =
             |since: Verification| ended_at < since.log_end.0 && self.end_at_open <= since.log_end;
         if self.begin_verification(producer, epoch).is_none() || verified.is_some_and(holds) {
@@ -70,15 +71,15 @@ impl Log {
     /// Appends the marker that ends a transaction, as the leader in `epoch`.
     ///
     /// # Errors
-    /// The producer or the coordinator has a successor, or the file cannot be written.
+    /// The producer or the coordinator is fenced, or the file cannot be written.
     pub fn append_marker(
         &mut self,
         end: TransactionEnd,
         epoch: LeaderEpoch,
         now_ms: i64,
     ) -> Result<Appended, AppendError> {
-        // A late copy of the last marker must not end the next transaction. While none is open, a copy does no harm, and its
-        // coordinator has to go on (KAFKA-19999).
+        // A late duplicate of the last marker must not end the next transaction. While none is open, a duplicate is
+        // harmless and is accepted, so that its coordinator can make progress (KAFKA-19999).
         if let Some(known) = self.producers.get(end.producer.0)
             && end.raises_epoch
             && known.epoch == end.epoch.0

@@ -1,31 +1,28 @@
-//! What was on disk when the log was opened is served only after it was checked once.
+//! Data that was on disk when the log was opened is verified once before it is served.
 //!
-//! The unit is a chunk of 1 MiB of a segment: it is checked when every batch that *starts* in it
-//! was. What this process appended was checked before it was written and counts as checked. A read
-//! tests a bit a chunk; only where that is missing the chunk is read and checked, once.
+//! The unit is a 1 MiB chunk of a segment, which is verified once every batch that *starts* in it is. Data that this
+//! process appended was validated before the write, and counts as verified. A read tests one bit per chunk, and reads
+//! and verifies the chunk only if that bit is not set.
 //!
-//! A batch is what was written if
+//! A batch is intact if
 //! * its CRC is right: that covers all of it but base offset, length, leader epoch and format;
 //! * its length leads to the next batch (a wrong one spoils the CRC, too);
-//! * its format is one (a wrong one moves the CRC);
-//! * its offsets are behind those of the batch before, in front of those of the next one and inside
-//!   its segment, which ends where the next one begins;
+//! * its magic byte is valid (a wrong one changes where the CRC is read);
+//! * its offsets come after those of the previous batch and before those of the next, and lie inside its segment, which
+//!   ends where the next one begins;
 //! * its leader epoch is not below that of the batch before and is the one that the epoch cache has
 //!   for its offset.
 //!
-//! A compaction of ours leaves no gaps, so that all this holds of what it has written, too (see
-//! [`clean`](super::clean)).
+//! Headwater's compaction leaves no gaps, so these rules hold for compacted segments too (see [`clean`](super::clean)).
 //!
-//! Not covered: the base offset of a batch that has gaps on both sides, as Kafka's compaction leaves
-//! them (while it stays between its neighbours); the leader epoch of a batch whose offset the epoch cache
-//! does not know, that of the first batch of an epoch or the last one of the epoch before while it
-//! lies between its neighbours', and after a crash that of any such batch of the segment written last
-//! (the cache itself is made from the batches there, see [`epochs`](super::epochs)); the CRC of a batch
-//! together with all that it covers, where it lies behind the header of another batch of the same
-//! size (the CRC does not know its offset); and the files that have no checksum in Kafka's format,
-//! which are `leader-epoch-checkpoint` and the two indexes. The indexes are hints: where an
-//! entry of the offset index does not lead to a batch that fits it, the index is made anew.
-//! [`.txnindex`](super::txn_index) has a checksum of ours.
+//! These checks miss four cases. First, the base offset of a batch with gaps on both sides, as Kafka's compaction
+//! leaves them, while it stays between its neighbours. Second, a wrong leader epoch if the epoch cache does not know
+//! the batch's offset, or if the batch is next to an epoch boundary and its epoch stays between its neighbours'. After
+//! a crash this applies to any such batch of the last written segment, because the cache is rebuilt from those batches
+//! (see [`epochs`](super::epochs)). Third, a batch's CRC and all bytes that it covers, misplaced after the header of
+//! another batch of the same size, because the CRC does not cover the offset. Fourth, the files without a checksum in
+//! Kafka's format: `leader-epoch-checkpoint` and the two indexes. The indexes are only hints, and the offset index is
+//! rebuilt if an entry does not point to a matching batch. [`.txnindex`](super::txn_index) has our own checksum.
 
 use super::damage::{Behind, Damage};
 use super::head::Head;
@@ -45,7 +42,7 @@ use std::sync::{Arc, OnceLock};
 /// Bytes of a segment that are checked together.
 pub(super) const CHUNK_BYTES: u64 = 1 << 20;
 
-/// What of a segment was checked since the log was opened.
+/// The parts of a segment that were verified since the log was opened.
 #[derive(Debug, Default)]
 pub(crate) struct Verified {
     /// Batches that start here or later were checked before they were written.
@@ -56,18 +53,18 @@ pub(crate) struct Verified {
     chunks: OnceLock<Box<[AtomicU64]>>,
     /// Set once the offset index was found to ascend.
     index_ascends: OnceLock<()>,
-    /// Takes the place of an offset index in memory that was wrong.
+    /// A rebuilt offset index that replaces a wrong in-memory one.
     index_anew: OnceLock<OffsetIndex>,
 }
 
 impl Verified {
-    /// For a segment of which nothing before a position was checked.
+    /// For a segment that is unverified before the position `appended_from`.
     pub fn from(appended_from: u64) -> Self {
         Self { appended_from, ..Self::default() }
     }
 
-    /// What is left of it when the segment is closed, and its index in memory given up for the file:
-    /// where that one was wrong, the file is, and nothing that was found by it counts as checked.
+    /// The state after the segment is closed and switches from its in-memory index to the index file. If the original
+    /// index was wrong, so is the file, and the segment must be verified again.
     pub fn closed(self) -> Self {
         match self.index_anew.get() {
             Some(_) => Self::from(self.appended_from),
@@ -75,7 +72,7 @@ impl Verified {
         }
     }
 
-    /// What is left of it when the segment is cut.
+    /// The state after the segment is truncated to `size`.
     pub fn cut(self, size: u64) -> Self {
         let left = self.closed();
         let appended_from = left.appended_from.min(size);
@@ -126,36 +123,36 @@ impl Verified {
     }
 }
 
-/// Something that is not as it was written.
+/// A corruption found in a segment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Flaw {
-    /// What is in front of it. The offset there is the first that is not to be believed.
+    /// The scan state just before the corruption. Its offset is the first that cannot be trusted.
     pub at: Footing,
     pub problem: String,
-    /// Only the epoch cache speaks against the batch.
+    /// The only evidence is that the batch contradicts the epoch cache.
     by_cache: bool,
 }
 
 impl Flaw {
-    /// At a position of a segment, where an offset was to be.
+    /// A flaw at `position` in a segment, where `offset` was expected.
     pub fn new(position: u64, offset: i64, problem: impl Into<String>) -> Self {
         let at = Footing { position, ..Footing::start(offset) };
         Self { at, problem: problem.into(), by_cache: false }
     }
 }
 
-/// How far batches were checked, one after the other.
+/// The progress of a sequential check of batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Footing {
-    /// Where the next one starts.
+    /// The position of the next batch.
     pub position: u64,
-    /// Where the offsets of the last one end.
+    /// The end offset of the last checked batch.
     pub end: i64,
-    /// The epoch of the last one, or -1.
+    /// The leader epoch of the last checked batch, or -1.
     pub epoch: i32,
-    /// A batch has fewer records than offsets: compaction takes them out.
+    /// A batch had fewer records than offsets, which shows that the segment was compacted.
     was_compacted: bool,
-    /// Batches whose epoch is not what the cache says.
+    /// The number of batches whose epoch contradicts the epoch cache.
     against_cache: u32,
 }
 
@@ -165,29 +162,29 @@ impl Footing {
         Self { position: 0, end: segment, epoch: -1, was_compacted: false, against_cache: 0 }
     }
 
-    /// The same place, with what is known of the segment by now.
+    /// The same position, with the counters of `now`.
     fn with_counts_of(self, now: &Self) -> Self {
         let Self { was_compacted, against_cache, .. } = *now;
         Self { was_compacted, against_cache, ..self }
     }
 }
 
-/// How much is looked at together, which says what can be told.
+/// The scope of a check, which limits what it can conclude.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Extent {
-    /// A part of a segment. Only compaction leaves gaps: one in another log is to be looked into.
+    /// A part of a segment. Only compaction leaves gaps, so a gap in any other log needs a check of the whole segment.
     Part {
         /// The checksums of the batches between these positions were compared already.
         summed: (u64, u64),
     },
     /// A whole segment.
     Whole,
-    /// A whole segment; what speaks against the epoch cache is only counted.
+    /// A whole segment. Conflicts with the epoch cache are only counted.
     WholeWithoutCache,
 }
 
 impl Log {
-    /// Has the batches that start in a range of a segment checked, unless they were.
+    /// Verifies the batches that start in a range of a segment, unless they are already verified.
     pub(super) fn ensure_checked(&self, segment: i64, range: Range<u64>) -> Result<(), ReadError> {
         let Some(verified) = self.verified(segment) else { return Ok(()) };
         let mut start = range.start;
@@ -230,7 +227,7 @@ impl Log {
             verified.mark_chunk(chunk);
             return Ok(());
         }
-        // Which it is, and where it begins, only the whole segment can tell.
+        // Check the whole segment to learn whether the data or the index is wrong, and where the damage begins.
         self.examine(segment)?;
         Ok(self.make_index_anew(segment)?)
     }
@@ -244,7 +241,7 @@ impl Log {
         loop {
             let mut outcome = self.inspect(segment, at, size, extent)?;
             if outcome.as_ref().is_err_and(|flaw| flaw.by_cache) {
-                // One batch against the cache is damaged; where many are, it is the cache that is wrong.
+                // A single batch that contradicts the epoch cache is damaged. If several do, the cache is wrong.
                 let again = self.inspect(segment, at, size, Extent::WholeWithoutCache)?;
                 let end = again.as_ref().unwrap_or_else(|flaw| &flaw.at);
                 if end.against_cache > 1 {
@@ -266,13 +263,13 @@ impl Log {
         Ok(first)
     }
 
-    /// Where a segment goes on behind a flaw.
+    /// Where a segment's intact data resumes after a flaw.
     fn sound_behind(&self, segment: i64, flaw: &Flaw) -> Result<Behind, DiskError> {
         let size = self.segment_size(segment);
         let (from, limit) = (flaw.at.position, self.offsets_limit(segment));
         let mut behind = Behind { position: size, offset: limit };
         if from < size {
-            // An index that cannot be read leads nowhere.
+            // If the index cannot be read, search without landmarks.
             let entries = self.entries_within(segment, &(from + 1..size)).unwrap_or_default();
             let landmarks = entries.iter().map(|entry| u64::from(entry.position)).collect();
             let file = self.log_file(segment)?;
@@ -283,7 +280,7 @@ impl Log {
         Ok(if is_last && behind.position >= size { Behind::NOTHING } else { behind })
     }
 
-    /// Checks the batches that start from a place on and before `until`.
+    /// Checks the batches that start between `from` and `until`.
     pub(super) fn check_on(
         &self,
         segment: i64,
@@ -308,14 +305,14 @@ impl Log {
         let mut first_gap: Option<Footing> = None;
         while at.position < until.min(size) {
             if let Some(behind) = self.behind_damage(segment, at.position) {
-                // It is known.
+                // Skip damage that is already known.
                 let (position, end) = (behind.position.min(size), behind.offset.max(at.end));
                 at = Footing { position, end, ..at };
                 first_gap = None;
                 scanner = Scanner::new(&*file, position, size, WINDOW_WHOLE);
                 continue;
             }
-            // The first batch behind a forbidden gap is blamed, because the later ones may fit it.
+            // Blame the first batch after a forbidden gap, because the later ones may be consistent with it.
             let blamed = first_gap.unwrap_or(at).with_counts_of(&at);
             let flaw = |problem: &str| {
                 Ok(Err(Flaw { at: blamed, problem: problem.to_owned(), by_cache: false }))
@@ -345,7 +342,7 @@ impl Log {
             if !is_summed && !scanner.checksum_is_right(&batch)? {
                 return flaw("its checksum is wrong");
             }
-            // A batch is wrong too if only its own offset or epoch rises.
+            // A batch is also wrong if its offset or epoch jumps ahead and the next batch's does not.
             let gap = head.base > at.end;
             if gap && !self.may_lack(at.end) {
                 if matches!(extent, Extent::Part { .. }) {
@@ -383,7 +380,7 @@ impl Log {
         });
         let is_known = || self.sound_until(Offset(at.end)).is_err();
         if at.position >= size && at.end < limit && !may_end_early && !is_known() {
-            // The offsets of two segments may lie further apart than an index can say.
+            // A gap between segments is allowed if it exceeds the range of relative offsets.
             if relative(at.end, limit).is_some() {
                 let problem = format!("records up to offset {limit} are missing");
                 let blamed = first_gap.unwrap_or(at).with_counts_of(&at);
@@ -393,7 +390,8 @@ impl Log {
         Ok(Ok(at))
     }
 
-    /// The batch behind the one that a scanner has just given. At the end of a segment it is the first one of the next.
+    /// The batch after the one that the scanner has just returned. At the end of a segment, it is the first batch of
+    /// the next.
     pub(super) fn successor(
         &self,
         scanner: &mut Scanner<'_>,
@@ -405,19 +403,19 @@ impl Log {
         Scanner::new(&*file, 0, file.length()?, WINDOW_LOOKUP).peek()
     }
 
-    /// Where the offsets of a segment end; `i64::MAX` where recovery has not come to what is behind.
+    /// A segment's end offset; `i64::MAX` if recovery has not loaded the next segment yet.
     fn offsets_limit(&self, segment: i64) -> i64 {
         let is_active = self.active.as_ref().is_some_and(|active| active.base == segment);
         let log_end = if is_active { self.log_end.0 } else { i64::MAX };
         self.next_segment(segment).unwrap_or(log_end)
     }
 
-    /// The first batch that starts at or behind a position, by the index and the headers from there
-    /// on; `None` where they lead nowhere.
+    /// Finds the first batch that starts at or after `position`, using the index and the following headers; `None` if
+    /// they do not lead to a batch.
     fn footing_at(&self, segment: i64, position: u64) -> Result<Option<Footing>, ReadError> {
         let mut at = Footing::start(segment);
         let Some(before) = position.checked_sub(1) else { return Ok(Some(at)) };
-        // At least one batch in front of it, to know where the offsets go on.
+        // Start at least one batch earlier, to learn the expected offset.
         let entry = self.entry_by_position(segment, before)?;
         let from = entry.map_or(0, |entry| u64::from(entry.position));
         let file = self.log_file(segment)?;
@@ -432,7 +430,7 @@ impl Log {
         Ok(Some(at))
     }
 
-    /// Whether the entries of the offset index that lead into a range lead to batches that fit them.
+    /// Whether the offset index entries in a range of positions point to matching batches.
     pub(super) fn index_leads_to_batches(
         &self,
         segment: i64,
@@ -502,14 +500,14 @@ impl Log {
         Ok(offset_index::last_before(&*file, before).ok().flatten())
     }
 
-    /// The last entry of a closed segment's index, whatever it holds.
+    /// The last entry of a closed segment's index, without validation.
     pub(super) fn last_index_entry(&self, segment: i64) -> Option<Entry> {
         let path = self.path(segment, FileKind::OffsetIndex);
         let file = self.disk.open_shared(&path).ok()?;
         offset_index::last_before(&*file, |_| true).ok().flatten()
     }
 
-    /// Entries that lead into a range of positions.
+    /// The index entries that point into a range of positions.
     fn entries_within(&self, segment: i64, range: &Range<u64>) -> Result<Vec<Entry>, ReadError> {
         if let Some(active) = self.active.as_ref().filter(|active| active.base == segment) {
             return Ok(active.index().within(range));
@@ -520,7 +518,7 @@ impl Log {
         Ok(offset_index::within(&*file, range)?)
     }
 
-    /// Has a closed segment's index made anew once where it cannot be halved.
+    /// Checks once that a closed segment's index is sorted, as binary search requires, and rebuilds it otherwise.
     fn ensure_index_ascends(&self, segment: i64) -> Result<(), ReadError> {
         let Some(closed) = self.sealed.get(&segment) else { return Ok(()) };
         if closed.verified.index_ascends.get().is_some() {
@@ -536,7 +534,7 @@ impl Log {
         Ok(())
     }
 
-    /// Makes a segment's offset index anew from its headers. It is not synced: it is a hint.
+    /// Rebuilds a segment's offset index from its batch headers. It is not synced, because it is only a hint.
     pub(super) fn make_index_anew(&self, segment: i64) -> Result<(), DiskError> {
         let mut model = Active::new(segment, 0, &self.tail_budget);
         let file = self.log_file(segment)?;
@@ -564,7 +562,7 @@ impl Log {
 }
 
 impl Active {
-    /// The offset index, as far as it is right.
+    /// The offset index, or its rebuilt replacement if it was wrong.
     pub(super) fn index(&self) -> &OffsetIndex {
         self.verified.index_anew.get().unwrap_or(&self.offsets)
     }

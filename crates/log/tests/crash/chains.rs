@@ -1,4 +1,4 @@
-//! Many crashes in a row: each start meets the leftovers of all earlier kills and power cuts.
+//! Many crashes in a row, so that each startup sees the leftovers of all earlier kills and power cuts.
 //!
 //! [`enumerate`](crate::enumerate) tries every single crash. Some files go wrong only if one recovery works around a torn
 //! file, and a later one trusts it.
@@ -33,7 +33,7 @@ fn live(mut random: Random, is_shown: bool) {
         cleanup_compact: random.once_in(3),
         ..config(&mut random)
     };
-    // Each chain lacks some kinds of steps, so that the others meet more often.
+    // Each chain omits some kinds of steps, so that the others interact more often.
     let mut steps = CHAIN_STEPS.to_vec();
     steps.retain(|_| random.once_in(2));
     steps.push(CHAIN_STEPS[random.below(2)]);
@@ -60,7 +60,7 @@ fn live(mut random: Random, is_shown: bool) {
     stop_and_verify(&mut world);
 }
 
-/// A start must find all that was promised, and no damage.
+/// A startup must find all acknowledged data, and no damage.
 fn start(world: &mut World) {
     world.start();
     if let Some(damage) = world.logs.values().find_map(Log::damage) {
@@ -68,7 +68,7 @@ fn start(world: &mut World) {
     }
 }
 
-/// A broker syncs the indexes first.
+/// Shuts down as a broker does, by syncing the indexes first.
 fn stop_in_two_steps(world: &mut World) {
     for log in world.logs.values_mut() {
         let Some(plan) = log.prepare_close().unwrap() else { continue };
@@ -144,7 +144,7 @@ fn stop_and_verify(world: &mut World) {
     }
 }
 
-/// A start removes leftovers, and does without a snapshot that fails its checksum.
+/// Startup removes leftovers, and ignores a snapshot with a wrong checksum.
 fn is_ignored_by_starts(finding: &Finding) -> bool {
     let is_snapshot = finding.file.extension().is_some_and(|is| is == "snapshot");
     finding.meaning == Meaning::Leftover || is_snapshot && !finding.problem.contains("offset")

@@ -1,8 +1,8 @@
-//! Every crash that a run may suffer: at each moment every subset of what is not synced, as far as
-//! there are not too many, and of writes also parts.
+//! Enumerates a run's crash states: at each moment, every subset of the unsynced effects (up to a limit), including
+//! torn writes.
 //!
-//! States that differ only in what a later moment says of them are made once: at an effect those in
-//! which it is (at least in part) on the disk, and all of them again when more was promised.
+//! To avoid duplicates, a new effect triggers only the states in which it is at least partly on disk. All states are
+//! checked again whenever more data has been acknowledged.
 
 use crate::model::{Found, compare};
 use crate::random::Random;
@@ -17,29 +17,29 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::rc::Rc;
 use std::sync::Arc;
 
-/// How much is tried.
+/// Limits on the number of crash states to try.
 #[derive(Clone, Copy, Debug)]
 pub struct Effort {
-    /// Choices tried at a moment whatever number there is.
+    /// Up to this many combinations at one moment, all are tried.
     pub whole_max: usize,
-    /// Choices drawn where there are more.
+    /// The number of random combinations if there are more.
     pub sampled: usize,
-    /// Effects in flight of which every subset is tried.
+    /// Up to this many pending effects, every subset is tried.
     pub in_flight_max: u32,
-    /// One in so many new states is looked into deeply.
+    /// One in this many new states gets the deep check.
     pub deep_once_in: usize,
-    /// And there one in so many moments of the recovery.
+    /// The deep check crashes the recovery at one in this many of its moments.
     pub inside_once_in: usize,
-    /// Only one in so many moments is looked at.
+    /// Only one in this many moments is checked.
     pub moment_once_in: usize,
 }
 
-/// What was found out.
+/// The results of an enumeration.
 #[derive(Clone, Debug, Default)]
 pub struct Tally {
     pub traces: u64,
     pub states: u64,
-    /// Different disks among them.
+    /// The number of distinct disk contents among the states.
     pub disks: u64,
     pub inside_recovery: u64,
     pub outcomes: BTreeSet<u64>,
@@ -62,7 +62,7 @@ pub struct Enumeration<'a> {
     random: Random,
     known: BTreeMap<(u64, usize), Rc<Result<Found, String>>>,
     pub tally: Tally,
-    /// Ends it early.
+    /// Returns true to end the enumeration early.
     pub stop: &'a dyn Fn() -> bool,
 }
 
@@ -75,7 +75,7 @@ impl<'a> Enumeration<'a> {
         Self { run, effort, random, known: BTreeMap::new(), tally, stop }
     }
 
-    /// Tries all of them, as far as the effort goes.
+    /// Tries all crash states, within the limits of `Effort`.
     pub fn all(&mut self) {
         let mut moment = self.run.trace.start();
         let mut mark = 0;
@@ -138,7 +138,7 @@ impl<'a> Enumeration<'a> {
                 .collect();
             self.every(moment, step, mark, &whole);
         } else {
-            // The extremes, which a draw would hardly give.
+            // Try the extremes, which random sampling would rarely produce.
             let kept: Vec<Fate> = choices.iter().map(|_| Fate::Kept).collect();
             self.state(moment, step, mark, &kept);
             let lost: Vec<Fate> = choices.iter().map(|fates| fates[0]).collect();
@@ -246,11 +246,11 @@ fn outcome_key(found: &Found) -> u64 {
     recover::hash(text.as_bytes())
 }
 
-/// What may become of an effect; the first is that it is lost.
+/// The possible outcomes of an effect. The first is always `Lost`.
 pub fn fates_of(effect: &PendingEffect) -> Vec<Fate> {
     let mut fates = vec![Fate::Lost, Fate::Kept];
     if let PendingEffect::Write { position, bytes, .. } = effect {
-        // The length and nothing else.
+        // Only the file's new length reaches the disk.
         fates.push(Fate::Sectors(0));
         let first = 512 - position % 512;
         let boundaries: Vec<usize> =
@@ -303,8 +303,8 @@ pub fn describe(effect: &PendingEffect) -> String {
     }
 }
 
-/// Recovers a disk, and checks what holds whatever was on it. With a seed also what happens when
-/// the recovery is cut short, and afterwards. Gives the number of crashes inside the recovery.
+/// Recovers a disk, and checks the invariants that hold for any content. With a seed, it also checks crashes during the
+/// recovery, and appends after it. Returns the number of crashes during the recovery.
 fn recover_checked(
     disk: &MemoryDisk,
     live: &[LogIdentity],
@@ -318,7 +318,7 @@ fn recover_checked(
     }
 }
 
-/// What a panic said.
+/// The message of a panic.
 pub fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<String>().cloned();
     text.or_else(|| panic.downcast_ref::<&str>().map(|text| text.to_string())).unwrap_or_default()
@@ -336,7 +336,7 @@ fn recover_unguarded(
     }
     let opened = recover::open(disk, live, config, 0xaa)?;
     let found = opened.found.clone();
-    // What was found counts as durable now.
+    // The recovered data must now be durable.
     let after = disk.crash(|_| Fate::Lost);
     let again = |disk: &MemoryDisk, when: &str| -> Result<(), String> {
         let again = recover::open(disk, live, config, 0xbb)
@@ -386,7 +386,7 @@ fn same(first: &Found, second: &Found, when: &str) -> Result<(), String> {
     same_but_identity(first, second, when)
 }
 
-/// As [`same`], for a folder that may not have had its id yet.
+/// Like [`same`], for a log directory that may not have had its id yet.
 fn same_but_identity(first: &Found, second: &Found, when: &str) -> Result<(), String> {
     for (identity, first) in &first.logs {
         let second = second.logs.get(identity);
@@ -402,7 +402,7 @@ fn same_but_identity(first: &Found, second: &Found, when: &str) -> Result<(), St
     Ok(())
 }
 
-/// What is appended and synced after a recovery is there after the next crash.
+/// Checks that data appended and synced after a recovery survives the next crash.
 fn life_goes_on(
     disk: &MemoryDisk,
     live: &[LogIdentity],

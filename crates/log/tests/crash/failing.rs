@@ -1,5 +1,5 @@
-//! A sync fails, once, at every place of a long run: nothing that was acknowledged is lost, and the
-//! log whose sync it was acknowledges nothing more.
+//! Fails each sync of a long run in turn. No acknowledged data may be lost, and the log whose sync failed must
+//! acknowledge nothing more.
 
 use crate::model::compare;
 use crate::protocols::{self, empty};
@@ -10,7 +10,7 @@ use headwater_log::{Fate, LogIdentity, MemoryDisk, TraceStep};
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// What was tried.
+/// The size and the failures of a test run.
 #[derive(Debug, Default)]
 pub struct Outcome {
     /// File operations of the run without a failure.
@@ -22,7 +22,8 @@ pub struct Outcome {
 /// Steps of the run after the failure.
 const STEPS_AFTER: usize = 12;
 
-/// Fails one sync after the other of a run of so many file operations; `every` of 1 fails each.
+/// Fails the syncs of a run with `operations` file operations, one per attempt. `every` is the step between them, so 1
+/// tests all.
 pub fn every_sync(seed: u64, operations: u64, every: u64) -> Outcome {
     let mut whole = world(seed, None);
     protocols::live(&mut whole, |world| world.disk.operations() < operations);
@@ -96,7 +97,7 @@ fn one(seed: u64, failing: u64, at_end: impl FnOnce(&World)) -> Result<(), Strin
         let disk = crash(&world.disk);
         let opened = match recover::open(&disk, &live, &world.config, 0xaa) {
             Ok(opened) => opened,
-            // A note that was never synced, of what was never promised: it is taken for damage.
+            // Tolerated: an unsynced journal frame about unacknowledged data makes recovery report damage.
             Err(_) if how == "all" => continue,
             Err(problem) => {
                 return Err(format!("{how} pending kept: {problem} {:?}", ends(&world)));

@@ -1,9 +1,9 @@
-//! One bit of what lies on the disk changes: it is noticed, or it changes nothing. What is served
-//! is never anything but what was appended.
+//! Flips single bits on disk. Each flip must be detected or harmless: the log never serves anything but the appended
+//! data.
 //!
-//! Kafka's text files have no checksum, and neither have its indexes: what a flipped digit does
-//! there is told apart from what it does to records. Nor does the checksum of a batch cover its
-//! base offset and its leader's epoch; what covers the rest is checked by whoever reads, too.
+//! Kafka's text files and indexes have no checksum, so flips there are counted separately from flips in records. A
+//! batch's checksum does not cover its base offset and leader epoch either. It covers the rest, and consumers verify it
+//! too.
 
 use crate::producers::base_and_size;
 use crate::protocols;
@@ -18,7 +18,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// What became of a flip.
+/// The effect of a bit flip.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Effect {
     /// All is as before.
@@ -27,21 +27,21 @@ pub enum Effect {
     Noticed,
     /// It is served, and its reader finds that the checksum is wrong.
     ReaderNotices,
-    /// The end of the log is cut off, as if it had never been synced.
+    /// The log's tail is truncated, as if it had never been synced.
     Shorter,
-    /// The log begins elsewhere.
+    /// The log start offset has changed.
     OtherStart,
-    /// Epochs begin elsewhere.
+    /// The start offsets of leader epochs have changed.
     OtherEpochs,
-    /// The producers are not what they were.
+    /// The producer state has changed.
     OtherProducers,
     /// A search for a time finds another record.
     OtherLookup,
     /// Records are served under another offset or epoch.
     ServedElsewhere,
-    /// Reading ends before the end, without a word.
+    /// Reading stops before the log end without an error.
     Stuck,
-    /// Something was served that nobody appended, or something was left out.
+    /// The log served data that was never appended, or skipped data.
     Served,
     /// A panic.
     Panic,
@@ -57,24 +57,24 @@ pub struct Outcome {
 }
 
 impl Outcome {
-    /// Flips by which something was served, or that ended in a panic.
+    /// The number of flips that caused wrong data to be served, or a panic.
     pub fn failures(&self) -> u64 {
         let failed = |effect: &Effect| matches!(effect, Effect::Served | Effect::Panic);
         self.table.iter().filter(|((_, effect), _)| failed(effect)).map(|(_, count)| count).sum()
     }
 }
 
-/// A disk, and what is on it.
+/// A disk and its expected content.
 struct Subject {
     disk: MemoryDisk,
     live: Vec<LogIdentity>,
     config: Arc<LogConfig>,
     expected: BTreeMap<LogIdentity, View>,
-    /// Of files that are not empty: path and length.
+    /// The path and length of each non-empty file.
     files: Vec<(PathBuf, u64)>,
 }
 
-/// What a reader sees of a log.
+/// A reader's view of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct View {
     start: i64,
@@ -88,11 +88,11 @@ struct View {
     lookups: Vec<Option<i64>>,
     noticed: bool,
     reader_notices: bool,
-    /// Of all batches: what their checksum covers.
+    /// All batches, keyed by a hash of the bytes that their checksum covers.
     bodies: BTreeMap<u64, i64>,
 }
 
-/// Flips so many bits, one at a time, on disks made from a seed.
+/// Flips `flips` bits, one at a time, on disks generated from a seed.
 pub fn some(seed: u64, flips: u64) -> Outcome {
     let mut outcome = Outcome::default();
     let mut random = Random::new(seed ^ 0xf11b);
@@ -135,7 +135,7 @@ fn subject(seed: u64, clean: bool) -> Option<Subject> {
     (!files.is_empty()).then_some(Subject { disk, live, config, expected, files })
 }
 
-/// What the checksums of all batches on a disk cover, also of those that are not served any more.
+/// Maps the hash of each batch's checksummed bytes to its base offset. Includes batches that are no longer served.
 fn all_bodies(disk: &MemoryDisk) -> BTreeMap<u64, i64> {
     let mut files = Vec::new();
     list_files(disk, Path::new(FOLDER), &mut files);
@@ -165,7 +165,7 @@ fn list_files(disk: &MemoryDisk, folder: &Path, into: &mut Vec<(PathBuf, u64)>) 
 
 fn one(subject: &Subject, random: &mut Random, seed: u64, clean: bool, into: &mut Outcome) {
     let (path, length) = &subject.files[random.below(subject.files.len())];
-    // A journal is mostly zeros behind its frames.
+    // A journal file is mostly zeros after its frames.
     let length = (*length).min(8 << 10) as usize;
     let (position, bit) = (random.below(length), random.below(8));
     let disk = subject.disk.crash(|_| Fate::Kept);
@@ -205,7 +205,7 @@ fn one(subject: &Subject, random: &mut Random, seed: u64, clean: bool, into: &mu
     });
 }
 
-/// Batches that are missing, and that are too many.
+/// Lists the missing batches and the unexpected ones.
 fn differences(expected: &View, seen: Option<&View>) -> String {
     let Some(seen) = seen else { return String::from("not there") };
     let missing: Vec<&i64> = expected
@@ -223,7 +223,7 @@ fn differences(expected: &View, seen: Option<&View>) -> String {
     format!("missing {missing:?}, foreign {foreign:?}")
 }
 
-/// The kind of a file, and of a log file the part of a batch.
+/// Names the kind of a file. For a `.log` file, it also names the batch field at `position`.
 fn kind(path: &Path, position: usize, disk: &MemoryDisk) -> String {
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let extension = path.extension().unwrap_or_default().to_string_lossy().into_owned();
@@ -253,7 +253,7 @@ fn kind(path: &Path, position: usize, disk: &MemoryDisk) -> String {
 }
 
 fn effect(expected: &View, seen: &View) -> Effect {
-    // What lies before the start was appended once.
+    // Batches before the log start are not foreign, because they were appended earlier.
     let foreign = seen
         .batches
         .iter()
@@ -287,7 +287,7 @@ fn effect(expected: &View, seen: &View) -> Effect {
     }
 }
 
-/// Opens everything and looks at all of it; `Err` where the folder itself is refused.
+/// Opens and reads every log. Returns `Err` if the log directory itself is rejected.
 fn view(
     disk: &MemoryDisk,
     live: &[LogIdentity],
@@ -305,7 +305,7 @@ fn view(
         (identity.clone(), view)
     };
     let views = live.iter().map(open).collect();
-    // A folder that was moved aside is listed, and kept.
+    // A partition directory that was set aside as a stray is reported and kept.
     let stray = |entry: &headwater_log::FolderEntry| entry.name.ends_with("-stray");
     let aside = disk.list(Path::new(FOLDER)).is_ok_and(|entries| entries.iter().any(stray));
     if aside { Err(()) } else { Ok(views) }
@@ -364,6 +364,6 @@ fn take_batches(bytes: &[u8], view: &mut View, log: &Log) {
         view.batches.insert(base, hash(batch));
         view.epochs.push(log.epoch_of(Offset(base.max(view.start))).map(|epoch| epoch.0));
     }
-    // Half a batch, or none.
+    // Leftover bytes are a partial batch or garbage.
     view.reader_notices |= !rest.is_empty();
 }

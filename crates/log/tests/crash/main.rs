@@ -1,12 +1,11 @@
-//! Loses power at every moment of what a broker does to its log folder, and looks at what is left.
+//! Simulates a power loss at every step of a broker's work on its log directory, and checks the remaining data.
 //!
-//! `cargo test -p headwater-log --test crash` tries a fixed number of crash states, failing syncs
-//! and flipped bits; `cargo xtask crash` very many. With `--seconds N` the crashes go on for that
-//! long, with `--runs N` each protocol is run N times; `--from S` is the first of these runs.
-//! `--protocol NAME` and `--seed S` choose a run, `--replay NAME:SEED:STEP:FATES` shows one
-//! crash again. `--failing-syncs OPERATIONS`, `--flips COUNT` and `--chains COUNT` do that and nothing else,
-//! `--failing-sync NUMBER` shows one. Start
-//! reading at [`enumerate`], then [`world`] and [`model`].
+//! `cargo test -p headwater-log --test crash` tries a fixed number of crash states, failing syncs and flipped bits;
+//! `cargo xtask crash` tries many more. `--seconds N` tests crashes for that long, `--runs N` runs each protocol N
+//! times, and `--from S` sets the first run. `--protocol NAME` and `--seed S` choose a run, and
+//! `--replay NAME:SEED:STEP:FATES` replays one crash. `--failing-syncs OPERATIONS`, `--flips COUNT` and
+//! `--chains COUNT` run only that check, and `--failing-sync NUMBER` shows one failing sync. Start reading at
+//! [`enumerate`], then [`world`] and [`model`].
 
 #![allow(
     clippy::unwrap_used,
@@ -40,7 +39,7 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-/// What the command line asks for.
+/// The command line options.
 #[derive(Default)]
 struct Options {
     seconds: Option<u64>,
@@ -53,15 +52,15 @@ struct Options {
     failing_sync: Option<u64>,
     flips: Option<u64>,
     chains: Option<u64>,
-    /// Ends at the first failure, and goes from protocol to protocol to find one soon.
+    /// Stops at the first failure, and rotates through the protocols to find one quickly.
     hunt: bool,
 }
 
-/// States of the ordinary pass, of each protocol.
+/// The number of crash states per protocol in a default run.
 const STATES_ORDINARY: u64 = 50;
 
 fn main() -> ExitCode {
-    // `cargo test -- --ignored` asks every test program. This one has no ignored tests.
+    // `cargo test -- --ignored` runs every test program. This one has no ignored tests.
     if std::env::args().any(|word| word == "--ignored") {
         return ExitCode::SUCCESS;
     }
@@ -72,7 +71,7 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    // Panics inside a recovery are findings, which are printed with where they were met.
+    // A panic during recovery is a finding, and is printed with the crash that caused it.
     std::panic::set_hook(Box::new(|_| {}));
     if let Some(replay) = &options.replay {
         return if show(replay) { ExitCode::SUCCESS } else { ExitCode::FAILURE };
@@ -123,7 +122,7 @@ fn failing_syncs(seed: u64, operations: u64, every: u64) -> bool {
     outcome.failures.is_empty()
 }
 
-/// Crashes follow each other. A single chain is shown in detail.
+/// Runs chains of consecutive crashes. A single chain is shown in detail.
 fn chains(first: u64, count: u64) -> bool {
     let began = Instant::now();
     let mut failures = 0;
@@ -137,7 +136,7 @@ fn chains(first: u64, count: u64) -> bool {
     failures == 0
 }
 
-/// Single bits flip.
+/// Flips single bits and prints the effects.
 fn flips(seed: u64, count: u64) -> bool {
     let began = Instant::now();
     let outcome = flips::some(seed, count);
@@ -157,7 +156,7 @@ fn flips(seed: u64, count: u64) -> bool {
     outcome.failures() == 0
 }
 
-/// Tries a little of everything, again and again, until something fails. True when nothing did.
+/// Samples all checks repeatedly until one fails. Returns true if none failed.
 fn hunt(limit: Duration, only: Option<&str>) -> bool {
     let began = Instant::now();
     // Only chains take the rare branches, such as whole-block writes on a disk in memory.
@@ -187,7 +186,7 @@ fn hunt(limit: Duration, only: Option<&str>) -> bool {
     true
 }
 
-/// Power is lost. The protocols are divided among as many threads as there are cores.
+/// Runs the power loss tests. The protocols are divided among one thread per CPU core.
 fn crashes(options: &Options) -> bool {
     let began = Instant::now();
     let chosen: Vec<&Protocol> = PROTOCOLS
@@ -226,15 +225,15 @@ fn crashes(options: &Options) -> bool {
 /// How much of a protocol is tried.
 #[derive(Clone, Copy)]
 enum Amount {
-    /// Runs are begun until so much time has passed.
+    /// Starts new runs until this time has passed.
     Time(Duration),
-    /// So many runs, with the same crash states each time.
+    /// A fixed number of runs, with the same crash states each time.
     Runs(u64),
-    /// Runs are begun until so many crash states were tried.
+    /// Starts new runs until this many crash states were tried.
     States(u64),
 }
 
-/// One protocol; only one run of it where a seed is asked for.
+/// Tests one protocol. If a seed is given, it does only that run.
 fn try_for(protocol: &Protocol, options: &Options, amount: Amount) -> Tally {
     let began = Instant::now();
     let is_late = || matches!(amount, Amount::Time(share) if began.elapsed() >= share);
@@ -258,7 +257,7 @@ fn try_for(protocol: &Protocol, options: &Options, amount: Amount) -> Tally {
     tally
 }
 
-/// As much as there is time for.
+/// The most thorough level, for runs with a time limit.
 const LONG: Effort = Effort {
     whole_max: 4096,
     sampled: 256,
@@ -268,7 +267,7 @@ const LONG: Effort = Effort {
     moment_once_in: 1,
 };
 
-/// Something of every moment of a run.
+/// Samples some crash states at every step of a run.
 const STEADY: Effort = Effort {
     whole_max: 64,
     sampled: 16,
@@ -278,7 +277,7 @@ const STEADY: Effort = Effort {
     moment_once_in: 1,
 };
 
-/// Little of many runs.
+/// Few crash states per run, in order to cover many runs.
 const HUNT: Effort = Effort {
     whole_max: 16,
     sampled: 8,
@@ -298,7 +297,7 @@ const ORDINARY: Effort = Effort {
     moment_once_in: 12,
 };
 
-/// The crashes of one run.
+/// Tests the crash states of one run.
 fn one(protocol: &Protocol, seed: u64, effort: Effort, into: &mut Tally, stop: &dyn Fn() -> bool) {
     let run = std::panic::catch_unwind(|| (protocol.run)(Random::new(seed)));
     let run = match run {
@@ -337,7 +336,7 @@ fn print_failure(protocol: &Protocol, seed: u64, failure: &enumerate::Failure) {
     );
 }
 
-/// One crash again, in detail.
+/// Replays one crash in detail.
 fn show(text: &str) -> bool {
     let parts: Vec<&str> = text.splitn(4, ':').collect();
     let [name, seed, step, fates] = parts[..] else { return false };
@@ -427,7 +426,7 @@ fn parse(words: impl Iterator<Item = String>) -> Result<Options, String> {
             "--hunt" => options.hunt = true,
             "--protocol" => options.protocol = Some(value()?),
             "--replay" => options.replay = Some(value()?),
-            // What `cargo test` passes on to every test.
+            // Ignore the arguments that `cargo test` passes to every test program.
             _ => {}
         }
     }

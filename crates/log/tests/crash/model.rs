@@ -1,15 +1,14 @@
-//! What a log folder may hold after a crash: everything that was acknowledged, and nothing that
-//! was not written.
+//! The allowed contents of a log directory after a crash: all acknowledged data, and nothing that was not written.
 //!
-//! A [`Model`] is an expectation at one moment. Before an operation it is loosened to what the
-//! operation may leave half done; when the operation has returned, it is what was promised.
+//! A [`Model`] is the expected state at one moment. Before an operation, it is loosened to allow partial results. After
+//! the operation returns, it is tightened to the operation's guarantees.
 
 use headwater_log::LogIdentity;
 use headwater_types::{DirectoryId, PartitionIndex, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-/// A batch as it stands in a log.
+/// A batch as stored in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Placed {
     pub base: i64,
@@ -17,24 +16,24 @@ pub struct Placed {
     pub hash: u64,
 }
 
-/// What one log may hold.
+/// The allowed contents of one log.
 #[derive(Clone, Debug, Default)]
 pub struct LogModel {
-    /// All that was written, in order, less what was cut off.
+    /// All written batches in order, except truncated ones.
     pub batches: Vec<Placed>,
-    /// Everything before it is durable: the log's end is there at least.
+    /// All records before this offset are durable, so the log end offset must be at least this.
     pub durable: i64,
-    /// The log's first offset is between these.
+    /// The bounds of the log start offset.
     pub start_min: i64,
     pub start_max: i64,
-    /// The log may also hold these instead: a compaction is about to be taken over.
+    /// The log may hold these batches instead, because compacted segments are about to be swapped in.
     pub or_batches: Option<Vec<Placed>>,
     /// The log may also hold nothing and start in one of these ranges.
     pub or_empty_at: Vec<(i64, i64)>,
 }
 
 impl LogModel {
-    /// Keeps the one of its alternatives that a start has found.
+    /// Narrows the model to the alternative that was found at startup.
     pub fn settle_on(&mut self, found: &FoundLog) {
         if let Some(others) = self.or_batches.take()
             && compare_batches(self, &self.batches, found).is_err()
@@ -46,7 +45,7 @@ impl LogModel {
         if !std::mem::take(&mut self.or_empty_at).is_empty() && found.batches.is_empty() {
             (self.start_min, self.start_max) = (self.start_min.min(found.start), found.start);
         }
-        // Its first offset is that of a file whose name is durable, or was checkpointed.
+        // The log start offset comes from a durable file name or from a checkpoint.
         self.start_max = self.start_max.min(found.start);
     }
 
@@ -55,18 +54,18 @@ impl LogModel {
     }
 }
 
-/// What was promised of a whole folder.
+/// The guarantees for a whole log directory.
 #[derive(Clone, Debug, Default)]
 pub struct Model {
     pub directory_id: Option<DirectoryId>,
     pub cluster_id: Option<String>,
-    /// A start has ended, and no clean stop has begun since.
+    /// Startup has completed, and no clean shutdown has begun since.
     pub is_running: bool,
     /// By partition, for topics that exist.
     pub logs: BTreeMap<LogIdentity, Rc<LogModel>>,
-    /// Their deletion was promised.
+    /// Logs whose deletion was acknowledged.
     pub deleted: BTreeSet<LogIdentity>,
-    /// Of topics that nobody knows, and that are kept all the same.
+    /// Logs of unknown topics, which must still be kept.
     pub strays: BTreeSet<LogIdentity>,
 }
 
@@ -81,24 +80,24 @@ impl Model {
 pub struct FoundLog {
     pub start: i64,
     pub end: i64,
-    /// Those that hold something at or behind the start.
+    /// The batches with records at or after the log start offset.
     pub batches: Vec<Placed>,
 }
 
-/// A folder as it was found.
+/// A log directory as it was found.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
     pub directory_id: DirectoryId,
     pub cluster_id: Option<String>,
     pub was_stopped_cleanly: bool,
     pub logs: BTreeMap<LogIdentity, FoundLog>,
-    /// Topics that are found under the name of a partition, before any log is opened.
+    /// The partitions that have a directory under their regular name, before any log is opened.
     pub partitions: BTreeSet<(TopicId, PartitionIndex)>,
-    /// Topics of which there is a folder of any name afterwards.
+    /// The topics that have a directory under any name after the logs are opened.
     pub folders: BTreeSet<TopicId>,
 }
 
-/// Whether what was found is what was promised.
+/// Checks the recovered state against the model.
 pub fn compare(model: &Model, found: &Found) -> Result<(), String> {
     if model.directory_id.is_some_and(|id| id != found.directory_id) {
         return Err(format!("the folder's id became {}", found.directory_id));

@@ -1,8 +1,8 @@
-//! What the batches of a log say about its producers, worked out without the log's own code.
+//! Derives producer state from a log's batches, independently of the log's own code.
 
 use std::collections::BTreeMap;
 
-/// A producer after some batches.
+/// A producer's state after some batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Producer {
     pub epoch: i16,
@@ -51,7 +51,7 @@ pub fn leader_epoch(bytes: &[u8]) -> i32 {
 }
 
 impl Producers {
-    /// Takes over one batch.
+    /// Applies one batch.
     pub fn add(&mut self, bytes: &[u8]) {
         let id = i64::from_be_bytes(number(bytes, 43));
         if id < 0 {
@@ -73,7 +73,7 @@ impl Producers {
         }
         producer.last_timestamp = i64::from_be_bytes(number(bytes, 35));
         if attributes & 0x20 == 0 {
-            // Compaction takes records out, and leaves the sequence of the last one.
+            // Compaction removes records, but preserves the batch's last sequence number.
             let delta = i32::from_be_bytes(number(bytes, 23));
             producer.last_sequence = i32::from_be_bytes(number(bytes, 53)) + delta;
             if attributes & 0x10 != 0 {
@@ -81,7 +81,7 @@ impl Producers {
             }
             return;
         }
-        // Behind the header: length, attributes, deltas and the key's length, a byte each.
+        // After the header come the length, attributes, deltas and key length, one byte each.
         let kind = i16::from_be_bytes(number(bytes, 61 + 5 + 2));
         producer.coordinator_epoch = i32::from_be_bytes(number(bytes, 61 + 5 + 4 + 1 + 2));
         if let Some(first) = producer.transaction_start.take().filter(|_| kind == 0) {

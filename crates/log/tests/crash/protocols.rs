@@ -1,5 +1,5 @@
-//! What a broker does to its log folder, as runs from a seed: each protocol is about one kind of
-//! operation, among those that it meets in life.
+//! Seeded workloads for a log directory. Each protocol focuses on one kind of operation, mixed with the operations that
+//! accompany it in production.
 
 use crate::random::Random;
 use crate::world::{Run, World, identity};
@@ -48,7 +48,7 @@ pub fn config(random: &mut Random) -> LogConfig {
     }
 }
 
-/// A disk with nothing but an empty, durable place for the folder.
+/// A disk with only an empty, durable log directory.
 pub fn empty() -> MemoryDisk {
     let disk = MemoryDisk::new();
     disk.create_folder(Path::new("/data")).expect("a disk in memory");
@@ -56,7 +56,7 @@ pub fn empty() -> MemoryDisk {
     disk
 }
 
-/// A folder that was claimed before, and logs that have been appended to.
+/// An initialised log directory whose logs already have records.
 fn ready(mut random: Random, logs: usize) -> World {
     let config = config(&mut random);
     let mut world = World::on(empty(), config, random);
@@ -69,11 +69,11 @@ fn ready(mut random: Random, logs: usize) -> World {
     if world.random.once_in(2) {
         world.sync_all();
     }
-    // So far it is the business of `format`.
+    // The `format` protocol covers crashes up to this point.
     settle(world)
 }
 
-/// Goes on with what there is as if it had always been there.
+/// Makes the current state durable, and starts a new recording from it.
 fn settle(mut world: World) -> World {
     world.sync_all();
     let (disk, model) = (world.disk.clone(), world.model.clone());
@@ -87,7 +87,7 @@ fn settle(mut world: World) -> World {
     next
 }
 
-/// Two are made durable by the journal, one mostly in its own files.
+/// Picks the number of logs. Two logs sync through the journal, while a single log mostly syncs its own files.
 fn one_or_two(random: &mut Random) -> usize {
     if random.once_in(3) { 1 } else { 2 }
 }
@@ -95,7 +95,7 @@ fn one_or_two(random: &mut Random) -> usize {
 fn some_append(world: &mut World) {
     let name = world.any_log();
     let (records, bytes) = (world.random.within(1, 3), *pick(&mut world.random, &[40, 200, 700]));
-    // No set is larger than a segment.
+    // A record set must fit in a segment.
     let bytes = bytes.min((world.config.segment_bytes as usize - 150) / records);
     world.append(&name, records, bytes);
 }
@@ -205,7 +205,7 @@ fn reuse(random: Random) -> Run {
             fill(world, &names);
         }
         68..70 => {
-            // By the end the journal has forgotten that one of them was emptied.
+            // Write until the journal no longer holds the full truncation of this log.
             let emptied = some_full_truncation(world);
             let mut names = world.names();
             names.retain(|name| *name != emptied);
@@ -224,11 +224,11 @@ fn reuse(random: Random) -> Run {
     world.finish()
 }
 
-/// One file of the journal stands for more than 128 syncs. Two busy logs then fill both files.
+/// Reusing one journal file requires more than 128 syncs. Two busy logs then fill both files.
 fn many_logs(random: Random) -> Run {
     let mut world = ready(random, 0);
     world.use_segments_of(1 << 20);
-    // A new log needs at least three syncs: its segment, its topic id and its folder.
+    // A new log needs at least three syncs: its segment, its topic id and its directory.
     let names: Vec<_> = (0..48).map(|partition| identity("t", 1, partition)).collect();
     for name in &names {
         world.create(name);
@@ -291,7 +291,7 @@ fn retention(mut random: Random) -> Run {
 
 fn some_compaction(world: &mut World) {
     let name = world.any_log();
-    // Mostly to its end.
+    // Usually run the compaction to completion.
     let steps = if world.random.once_in(4) { world.random.within(1, 12) } else { usize::MAX };
     world.compact(&name, steps);
 }
@@ -392,7 +392,7 @@ fn topic_delete(random: Random) -> Run {
             _ => world.run_submitted(1),
         });
         if world.random.once_in(2) {
-            // Now the old topic's records are in its checkpoint, too.
+            // After a clean restart, the checkpoint also covers the old topic's records.
             world.stop();
             world.start();
         }
@@ -474,7 +474,7 @@ fn some_of_producers(world: &mut World, drawn: usize) {
     }
 }
 
-/// The log is cut before a snapshot, grows beyond it with other batches, and is cut there.
+/// Truncates the log below a producer snapshot, appends other batches past the snapshot, and truncates again there.
 fn cut_behind_snapshot(world: &mut World) {
     let name = world.any_log();
     world.roll(&name);
@@ -564,7 +564,7 @@ fn format(random: Random) -> Run {
     world.finish()
 }
 
-/// Removes what Apache Kafka, or an earlier version, would not have written.
+/// Removes the journal files, which Apache Kafka or an earlier version would not have written.
 fn without_journal(disk: &MemoryDisk) -> MemoryDisk {
     let folder = Path::new("/data");
     for entry in disk.list(folder).expect("it is there") {
@@ -694,7 +694,7 @@ fn some_transaction(world: &mut World) {
     }
 }
 
-/// A folder with something of every kind in it.
+/// A log directory with every kind of data in it.
 pub fn filled(random: Random) -> World {
     let mut world = ready(random, 2);
     steps(&mut world, 25, 40, |world, drawn| match drawn {
@@ -720,7 +720,7 @@ pub fn filled(random: Random) -> World {
     world
 }
 
-/// A long life of everything, for the failures that it meets in [`crate::failing`].
+/// A long run of all operations, into which [`crate::failing`] injects failures.
 pub fn live(world: &mut World, mut goes_on: impl FnMut(&World) -> bool) {
     world.start();
     let logs: Vec<LogIdentity> = (0..3).map(|partition| identity("t", 1, partition)).collect();
@@ -732,8 +732,8 @@ pub fn live(world: &mut World, mut goes_on: impl FnMut(&World) -> bool) {
     }
     while world.folder.is_some() && !world.logs.is_empty() && goes_on(world) {
         let drawn = world.random.below(100);
-        // A page cache may hold what it could not write. That a process that starts anew on it takes
-        // it for what is on the disk is another matter: here the machine goes down.
+        // After a failed sync, the page cache may hold unwritten data that a restarted process would take for durable.
+        // That case is out of scope: here the machine goes down instead.
         if world.knows_of_failure() || world.has_failed() && (91..98).contains(&drawn) {
             return;
         }

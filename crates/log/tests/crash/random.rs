@@ -1,4 +1,4 @@
-//! Numbers from a seed: the same ones on every machine.
+//! Seeded random numbers that are the same on every machine.
 
 /// A stream of numbers (splitmix64).
 #[derive(Clone, Debug)]
@@ -17,7 +17,7 @@ impl Random {
         mixed ^ (mixed >> 31)
     }
 
-    /// Less than `end`; 0 where there is no such number.
+    /// Returns a number below `end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: usize) -> usize {
         if end == 0 { 0 } else { (self.next() >> 8) as usize % end }
     }

@@ -1,6 +1,5 @@
-//! Opening a folder as a broker does after a crash, reading all of it, and what must hold of what
-//! is found whatever had been written: nothing panics, nothing is refused, and what the log keeps
-//! beside its records says what the records say.
+//! Opens a log directory as a broker does after a crash, reads all of it, and checks the invariants of every workload:
+//! nothing panics, nothing is rejected, and each log's derived state matches its records.
 
 use crate::model::{Found, FoundLog, Placed};
 use crate::producers::{Producers, base_and_size, last_offset, leader_epoch};
@@ -15,25 +14,25 @@ use std::sync::Arc;
 pub const FOLDER: &str = "/data";
 pub const NOW_MS: i64 = 1_700_000_000_000;
 
-/// An opened folder with its logs.
+/// An open log directory with its logs.
 pub struct Opened {
     pub folder: LogFolder,
     pub logs: BTreeMap<LogIdentity, Log>,
     pub found: Found,
 }
 
-/// How to open a folder whose id would be `id` if it has none yet.
+/// Options for opening a log directory. It gets the id `id` if it has none yet.
 pub fn options(id: u8) -> FolderOptions {
     FolderOptions {
         node: BrokerId(1),
         cluster_id: None,
         new_directory_id: Uuid([id; 16]),
-        // As small as it may be, so that it goes round.
+        // The minimum size, so that the journal wraps around.
         journal_bytes: 1,
     }
 }
 
-/// Opens a folder and the logs of the topics that exist.
+/// Opens a log directory and the logs of the existing topics.
 pub fn open(
     disk: &MemoryDisk,
     live: &[LogIdentity],
@@ -73,7 +72,7 @@ pub fn open(
     Ok(Opened { folder, logs, found })
 }
 
-/// The topics that any folder within the log folder belongs to.
+/// The topic ids of all subdirectories of the log directory.
 fn topics(disk: &MemoryDisk) -> Result<BTreeSet<TopicId>, String> {
     let entries = disk.list(Path::new(FOLDER)).map_err(|error| error.to_string())?;
     let mut topics = BTreeSet::new();
@@ -88,7 +87,7 @@ fn topics(disk: &MemoryDisk) -> Result<BTreeSet<TopicId>, String> {
     Ok(topics)
 }
 
-/// Reads all of a log, and checks what it keeps beside its records.
+/// Reads a whole log, and checks its derived state against the records.
 pub fn read_log(log: &Log) -> Result<FoundLog, String> {
     let (start, end) = (log.log_start(), log.log_end());
     if log.durable_end() != end {
@@ -112,7 +111,7 @@ pub fn read_log(log: &Log) -> Result<FoundLog, String> {
         rest = behind;
     }
     if let Some(middle) = batches.get(batches.len() / 2) {
-        // By way of the index.
+        // A read from the middle uses the index.
         let read = read_from(log, Offset(middle.last.max(start.0)))?;
         if !bytes.ends_with(&read) || base_and_size(&read).map(|at| at.0) != Some(middle.base) {
             return Err(format!("a read from {} gives something else", middle.last));
@@ -122,7 +121,7 @@ pub fn read_log(log: &Log) -> Result<FoundLog, String> {
     Ok(FoundLog { start: start.0, end: end.0, batches })
 }
 
-/// The batches from the start of a log in use.
+/// The batches of an open log, from its log start offset.
 pub fn batches(log: &Log) -> Result<Vec<Placed>, String> {
     let bytes = read_from(log, log.log_start())?;
     let mut batches = Vec::new();
@@ -158,8 +157,8 @@ fn read_from(log: &Log, from: Offset) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-/// Compares the producers, the open and the aborted transactions with what the batches say. If
-/// batches may be gone, the log may know more.
+/// Checks the producers and the open and aborted transactions against the batches. If batches may have been removed,
+/// the log may have additional state.
 fn check_producers(log: &Log, expected: &Producers) -> Result<(), String> {
     let whole = log.log_start() == Offset(0) && !log.config().cleanup_compact;
     let found = log.active_producers();
@@ -173,7 +172,7 @@ fn check_producers(log: &Log, expected: &Producers) -> Result<(), String> {
         let start = found.transaction_start.map(|start| start.0);
         let same = found.epoch.0 == producer.epoch
             && found.last_sequence == producer.last_sequence
-            // Compaction may have taken out the record that had it.
+            // Compaction may have removed the record with that timestamp.
             && found.last_timestamp >= producer.last_timestamp
             && (!whole || found.coordinator_epoch == producer.coordinator_epoch)
             && (!whole || start == producer.transaction_start);
@@ -203,7 +202,7 @@ fn check_producers(log: &Log, expected: &Producers) -> Result<(), String> {
     Ok(())
 }
 
-/// FNV with a finish: the batches are few and small.
+/// FNV with a final mixing step, which is enough because the batches are few and small.
 pub fn hash(bytes: &[u8]) -> u64 {
     let fold = |mixed: u64, byte: &u8| (mixed ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
     let mixed = bytes.iter().fold(0xcbf2_9ce4_8422_2325, fold);

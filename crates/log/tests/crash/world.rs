@@ -1,5 +1,5 @@
-//! A broker's storage by hand: a folder and its logs on a recorded disk, and after each step what
-//! was promised so far.
+//! Drives a broker's storage directly: a log directory and its logs on a recording disk. After each step, it notes the
+//! guarantees given so far.
 
 use crate::common::Spec;
 use crate::model::{Model, Placed, compare};
@@ -13,22 +13,22 @@ use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, Uuid};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A moment's expectation.
+/// The expected state at one moment.
 #[derive(Clone, Debug)]
 pub struct Mark {
     pub model: Model,
-    /// More is promised than before: states that were fine may be no more.
+    /// This mark guarantees more than the previous one, so crash states that passed before may now fail.
     pub stricter: bool,
 }
 
-/// What a run leaves.
+/// The recording of a run.
 pub struct Run {
     pub trace: Trace,
     pub marks: Vec<Mark>,
     pub config: Arc<LogConfig>,
 }
 
-/// A folder in use.
+/// A log directory in use.
 pub struct World {
     pub disk: MemoryDisk,
     pub folder: Option<LogFolder>,
@@ -39,11 +39,11 @@ pub struct World {
     pub random: Random,
     pub epoch: i32,
     pub now_ms: i64,
-    /// Of each producer, by log: epoch and next sequence; the transaction that is open.
+    /// Per log and producer: the epoch, the next sequence number, and whether a transaction is open.
     producers: BTreeMap<(LogIdentity, i64), (i16, i32, bool)>,
-    /// Operations fail, and the world goes on without what they would have done.
+    /// Operations are allowed to fail, and the run continues without their effects.
     pub failing: bool,
-    /// A failure was told.
+    /// An operation has returned an error.
     ended: bool,
     /// The number of the sync that fails.
     pub fails_at: Option<u64>,
@@ -65,7 +65,7 @@ impl World {
         Self::on(MemoryDisk::new(), config, random)
     }
 
-    /// A disk that is there already, recorded from here on.
+    /// Uses an existing disk, and starts recording.
     pub fn on(disk: MemoryDisk, config: LogConfig, random: Random) -> Self {
         disk.record();
         let first = Mark { model: Model::default(), stricter: false };
@@ -92,19 +92,19 @@ impl World {
         Run { trace: self.disk.take_trace(), marks: self.marks, config: self.config }
     }
 
-    /// Begins the record here, so that no earlier crash is tried.
+    /// Restarts the recording here, so that no earlier crash is tried.
     pub fn record_from_here(&mut self) {
         self.marks = vec![Mark { model: self.model.clone(), stricter: false }];
         self.disk.record();
     }
 
-    /// Goes on without a record of what was promised when.
+    /// Stops recording the guarantees of each step.
     pub fn forget_marks(&mut self) {
         self.marks.clear();
         let _ = self.disk.take_trace();
     }
 
-    /// Takes note of a failure, which is final for the folder: whoever uses it stops.
+    /// Records a failure. It is fatal for the log directory, so the caller stops.
     fn check<T, E: std::fmt::Debug>(&mut self, outcome: Result<T, E>) -> bool {
         match outcome {
             Ok(_) => true,
@@ -116,12 +116,12 @@ impl World {
         }
     }
 
-    /// Whether anybody was told of a failure.
+    /// Whether an operation or a log has reported a failure.
     pub fn knows_of_failure(&self) -> bool {
         self.ended || self.logs.values().any(|log| log.failure().is_some())
     }
 
-    /// A log that has failed takes nothing and calls nothing durable.
+    /// Checks that a failed log rejects appends and does not advance its durable end.
     pub fn failed_logs_stay_failed(&mut self) -> Result<(), String> {
         for (identity, log) in &mut self.logs {
             if log.failure().is_none() {
@@ -142,12 +142,12 @@ impl World {
         Ok(())
     }
 
-    /// Whether the sync that was to fail has failed.
+    /// Whether the injected sync failure has happened.
     pub fn has_failed(&self) -> bool {
         self.failing && self.fails_at.is_some_and(|number| self.disk.syncs() > number)
     }
 
-    /// From here on this is promised.
+    /// Records the current model as the expectation from here on.
     fn note(&mut self, stricter: bool) {
         if self.marks.is_empty() {
             return;
@@ -168,7 +168,7 @@ impl World {
         self.folder.as_ref().expect("the folder is open")
     }
 
-    /// Starts, after whatever was before, with all topics that exist.
+    /// Opens the log directory with all existing topics, regardless of how it was stopped.
     pub fn start(&mut self) {
         let live: Vec<LogIdentity> = self.model.logs.keys().cloned().collect();
         self.uniques += 1;
@@ -190,7 +190,7 @@ impl World {
             let model = self.model.log_mut(identity);
             model.settle_on(found);
             if found.start > 0 && self.logs[identity].segments_count() == 0 {
-                // A full truncation was cut short, so no file holds the start yet.
+                // A full truncation was interrupted, so no file holds the log start offset yet.
                 model.or_empty_at.push((0, 0));
             }
         }
@@ -198,7 +198,7 @@ impl World {
         self.promised();
     }
 
-    /// The producers go on where the log says that they are.
+    /// Resets the producers to the state that the log has for them.
     fn relearn_producers(&mut self) {
         for ((identity, id), (epoch, next, open)) in &mut self.producers {
             let Some(log) = self.logs.get(identity) else { continue };
@@ -212,13 +212,13 @@ impl World {
         }
     }
 
-    /// The process is killed: what it wrote is in the page cache.
+    /// Kills the process. Its writes stay in the page cache.
     pub fn kill(&mut self) {
         self.logs.clear();
         self.folder = None;
     }
 
-    /// Goes back to an earlier moment of the record, which has left `disk`. A new record begins there.
+    /// Returns to an earlier mark, with `disk` as the state at that moment. A new recording begins there.
     pub fn rewind(&mut self, disk: MemoryDisk, mark: usize) {
         self.kill();
         while self.disk.take_submitted().is_some() {}
@@ -228,7 +228,7 @@ impl World {
         self.disk = disk;
     }
 
-    /// Makes a topic's log known. Nothing is on disk before the first append.
+    /// Opens a new topic's log. Nothing is on disk before the first append.
     pub fn create(&mut self, identity: &LogIdentity) {
         let opened = self.folder().open_log(identity.clone(), Arc::clone(&self.config), NOW_MS);
         let log = match opened {
@@ -252,7 +252,7 @@ impl World {
         names[self.random.below(names.len())].clone()
     }
 
-    /// Appends records of no producer.
+    /// Appends records without a producer id.
     pub fn append(&mut self, identity: &LogIdentity, records: usize, bytes: usize) -> bool {
         let fill = 1 + self.random.below(bytes.max(1));
         let mut spec = crate::common::records(records, fill);
@@ -268,14 +268,14 @@ impl World {
         }
     }
 
-    /// Appends one record of so many bytes.
+    /// Appends one record of the given size.
     pub fn append_exactly(&mut self, identity: &LogIdentity, bytes: usize) -> bool {
         let mut spec = crate::common::records(1, bytes);
         self.stamp(&mut spec);
         self.append_spec(identity, spec)
     }
 
-    /// Gives records times that mostly rise, and one of a few keys.
+    /// Gives the records mostly increasing timestamps, and one of a few keys.
     fn stamp(&mut self, spec: &mut Spec) {
         spec.first_key = Some((self.stamps % 5) as u8);
         for (timestamp, _) in &mut spec.records {
@@ -361,7 +361,7 @@ impl World {
         }
     }
 
-    /// Group commit of some logs; what is appended while it is under way is not part of it.
+    /// Runs a group commit of some logs. It does not cover appends made while it is in flight.
     pub fn sync(&mut self, names: &[LogIdentity], meanwhile: impl FnOnce(&mut Self)) -> bool {
         let mut plans: Vec<(LogIdentity, SyncPlan)> = Vec::new();
         for identity in names {
@@ -390,7 +390,7 @@ impl World {
         self.sync(&names, |_| {})
     }
 
-    /// What the logs call durable is promised.
+    /// Adds each log's durable end to the model's guarantees.
     pub fn acknowledge(&mut self) {
         let mut more = false;
         for (identity, log) in &self.logs {
@@ -406,7 +406,7 @@ impl World {
         }
     }
 
-    /// Runs work that was left to other threads, as much as there is or only some of it.
+    /// Runs up to `most` pending background tasks.
     pub fn run_submitted(&mut self, most: usize) {
         for _ in 0..most {
             let Some(done) = self.disk.run_submitted() else { break };
@@ -444,9 +444,9 @@ impl World {
         self.acknowledge();
     }
 
-    /// Compacts a log, or begins to: `steps` at most.
+    /// Runs at most `steps` steps of a log's compaction.
     pub fn compact(&mut self, identity: &LogIdentity, steps: usize) {
-        // What was deleted and may come back is nothing that can be looked at.
+        // Checkpoint first, because deleted records that reappear after a crash could not be checked.
         if !self.checkpoint() {
             return;
         }
@@ -482,14 +482,14 @@ impl World {
         self.acknowledge();
     }
 
-    /// Has a log take over what was compacted: it holds the old batches until then, and the new ones
-    /// from then on. Returns whether there is more to do.
+    /// Swaps the compacted segments into a log. It holds the old batches before the swap and the new ones after it.
+    /// Returns whether there is more to do.
     fn take(&mut self, identity: &LogIdentity, cleaning: &mut Cleaning, map: &mut KeyMap) -> bool {
         self.loosened();
         let now_ms = self.now_ms;
         let log = self.logs.get_mut(identity).expect("it was there");
         let mut taken = log.take_cleaned(cleaning, now_ms);
-        // It syncs twice in between.
+        // The swap needs two syncs in between.
         for _ in 0..2 {
             if matches!(taken, Ok(Taken::More)) {
                 cleaning.step(map, 1, now_ms).expect("the log is told of failures");
@@ -510,8 +510,8 @@ impl World {
         goes_on
     }
 
-    /// A sync failed while a log took over what was compacted, and the log has ended with that. What
-    /// the next start makes of its files if they all got to the disk may be found as well as what was.
+    /// Handles a sync failure during the swap of compacted segments, which fails the log. Recovery may find either the
+    /// old batches, or those that result if all writes reached the disk.
     fn may_be_taken(&mut self, identity: &LogIdentity) {
         let all_kept = self.disk.crash(|_| Fate::Kept);
         let opened = recover::open(&all_kept, std::slice::from_ref(identity), &self.config, 0xac);
@@ -536,7 +536,7 @@ impl World {
         log.delete_records(Offset(before), end).expect("it is within the log");
     }
 
-    /// Truncates as a follower does, and has the recovery point lowered at once.
+    /// Truncates as a follower does, and lowers the recovery point immediately.
     pub fn truncate(&mut self, identity: &LogIdentity, to: i64) {
         let Some(log) = self.logs.get(identity) else { return };
         if log.failure().is_some() || to >= log.log_end().0 {
@@ -544,18 +544,18 @@ impl World {
         }
         let start = log.log_start().0;
         let model = self.model.log_mut(identity);
-        // The whole batch that holds the offset goes.
+        // The whole batch that contains the offset is removed.
         let cut = model.batches.partition_point(|batch| batch.last < to);
         let end = model.batches.get(cut).map_or(to, |batch| batch.base.min(to));
         let mut kept = model.batches.clone();
         kept.truncate(cut);
         model.durable = model.durable.min(end);
         if end <= start {
-            // The batch that holds the log's first record is cut, with all that is there.
+            // The truncation removes the batch with the log's first record, so the log becomes empty.
             model.or_empty_at.push((model.start_min, model.start_max));
         }
         if end < start {
-            // Then the deleted records before it go too, from the back.
+            // The deleted records before the log start are removed too, last first.
             model.durable = model.durable.min(model.start_min);
         }
         self.loosened();
@@ -583,7 +583,7 @@ impl World {
         }
         let now_ms = self.now_ms;
         let model = self.model.log_mut(identity);
-        // Where nothing is left, it starts where it last was known to, or at the new start.
+        // An empty log starts at its last known start offset, or at the new one.
         model.or_empty_at.push((model.start_min, model.start_max));
         model.or_empty_at.push((start, start));
         model.durable = model.start_min.min(start);
@@ -618,7 +618,7 @@ impl World {
         (log.identity().clone(), checkpoint)
     }
 
-    /// Writes the checkpoints; with that every log's start is promised.
+    /// Writes the checkpoints, which makes every log start offset durable.
     pub fn checkpoint(&mut self) -> bool {
         let logs: Vec<_> = self.logs.values().map(Self::checkpoint_of).collect();
         let written = self.folder().write_checkpoints(&logs);
@@ -637,7 +637,7 @@ impl World {
         self.promised();
     }
 
-    /// A clean stop.
+    /// Shuts down cleanly.
     pub fn stop(&mut self) {
         let closed: Result<Vec<_>, _> = self.logs.values_mut().map(Log::close_clean).collect();
         if !self.check(closed) {
@@ -648,7 +648,7 @@ impl World {
         self.allow_clean_stop();
         let closed = self.folder().close_clean(&logs, 7);
         if self.check(closed) {
-            // Whatever a log calls durable: a clean stop promises all of it.
+            // A clean shutdown guarantees all records, regardless of the log's durable end.
             for (identity, log) in &self.logs {
                 self.model.log_mut(identity).durable = log.log_end().0;
             }
@@ -657,13 +657,13 @@ impl World {
         }
     }
 
-    /// From here on the next start may find a clean stop.
+    /// From here on, the next startup may detect a clean shutdown.
     pub fn allow_clean_stop(&mut self) {
         self.model.is_running = false;
         self.loosened();
     }
 
-    /// The topic is deleted: from here on nobody asks for its log.
+    /// Deletes the topic. Its log is not opened again.
     pub fn delete(&mut self, identity: &LogIdentity) {
         self.model.logs.remove(identity);
         self.loosened();
@@ -678,8 +678,7 @@ impl World {
         self.promised();
     }
 
-    /// Another topic has the name now, and nobody knows of this one any more: its folder is to be
-    /// kept.
+    /// A new topic takes over the name. The old topic is now unknown, and its directory must be kept.
     pub fn replace(&mut self, identity: &LogIdentity, by: &LogIdentity) {
         self.sync_all();
         self.logs.remove(identity);
@@ -689,7 +688,7 @@ impl World {
         self.create(by);
     }
 
-    /// Files that are to go, go.
+    /// Removes the files that are marked for deletion.
     pub fn remove_deleted(&mut self) {
         let removed = self.folder().remove_deleted();
         self.check(removed);

@@ -1,4 +1,4 @@
-//! Planted damage of each kind is found where it is, and a repair mends it.
+//! The check locates each kind of injected damage, and a repair fixes it.
 
 use crate::common::*;
 use headwater_log::check::*;
@@ -113,7 +113,7 @@ fn range(finding: &Finding) -> (i64, Option<i64>) {
     (offsets.first.0, offsets.end.map(|end| end.0))
 }
 
-/// Repairs, and sees that doing it again changes nothing, and that the log opens.
+/// Repairs the log, then checks that a second repair changes nothing and that the log opens.
 fn repair(disk: &MemoryDisk, around: &Surroundings) -> PartitionReport {
     let plan = plan_repair(disk, &folder(), around, &mut |_| {}).unwrap();
     assert!(!plan.steps().is_empty());
@@ -143,7 +143,7 @@ fn a_sound_log_has_nothing() {
     assert_eq!(report.topic_id, Some(Uuid([7; 16])));
     let plan = plan_repair(&disk, &folder(), &around, &mut |_| {}).unwrap();
     assert_eq!(plan.steps(), []);
-    // Nobody knows how it was stopped: no harm either.
+    // There are no findings either if the kind of shutdown is unknown.
     assert_eq!(check(&disk, &Surroundings::default()).findings, []);
 }
 
@@ -251,7 +251,7 @@ fn a_torn_tail_is_harmless_beyond_the_recovery_point_and_damage_below() {
         assert_eq!(range(&report.findings[0]), (base, Some(last + 1)));
         repair(&disk, &unclean);
     }
-    // Cut between two batches nothing is broken, but something is missing.
+    // After a truncation between two batches, no batch is corrupt, but one is missing.
     change(&disk, &file, |bytes| bytes.truncate(position));
     let report = check(&disk, &around);
     assert!(meanings(&report).contains(&Meaning::Missing), "{:?}", report.findings);
@@ -290,7 +290,7 @@ fn indexes_snapshots_and_epochs_that_do_not_fit_are_made_anew() {
                     0 => change(&disk, &file, |bytes| bytes[length - 5] ^= 0x10),
                     1 => change(&disk, &file, |bytes| bytes.truncate(length - 3)),
                     2 => change(&disk, &file, |bytes| bytes.extend([9, 9, 9])),
-                    // A snapshot need not be there, nor epochs that one start tells.
+                    // A snapshot is optional, as are epochs that startup can derive.
                     _ if kind == ".snapshot" => continue,
                     _ => disk.run(&DiskTask::Unlink(file.clone())).unwrap(),
                 }
@@ -317,7 +317,7 @@ fn a_log_whose_first_records_were_deleted_is_sound() {
         ..Default::default()
     };
     let mut log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
-    // Into a batch: the segment keeps all of it, the epochs begin at the new start.
+    // Delete up to the middle of a batch. The segment keeps the whole batch, but the epochs begin at the new log start.
     log.delete_records(Offset(5), log.log_end()).unwrap();
     assert_eq!(log.log_start(), Offset(5));
     let known = log.close_clean().unwrap();
@@ -330,7 +330,7 @@ fn leftovers_are_named_and_removed() {
     let (disk, around) = filled();
     let log = files(&disk, ".log")[1].clone();
     let name = |suffix: &str| PathBuf::from(format!("{}{suffix}", log.display()));
-    // A broker keeps deleted files for a while: that is no finding.
+    // A broker keeps `.deleted` files for a while, so they are not reported.
     write(&disk, &name(".deleted"), b"x");
     write(&disk, &name(".cleaned"), b"x");
     write(&disk, &folder().join("partition.metadata.tmp"), b"x");
@@ -460,7 +460,7 @@ fn a_journal_does_not_hold_a_mended_log_to_what_it_lost() {
             log.complete_sync(plan, Ok(())).unwrap();
         }
     }
-    // The power goes twice: after the first time the journal has given back what it held.
+    // Lose power twice. The journal is replayed after the first loss.
     let disk = disk.crash(|_| Fate::Lost);
     drop(open_folder(&disk));
     let disk = disk.crash(|_| Fate::Lost);
@@ -478,7 +478,7 @@ fn a_journal_does_not_hold_a_mended_log_to_what_it_lost() {
         let point = PartitionCheckpoint { recovery_point: mended.end, ..Default::default() };
         opened.write_checkpoints(&[(identity(), point)]).unwrap();
     }
-    // A write that was never finished, where the lost batch was.
+    // Add a torn write at the position of the lost batch.
     change(&disk, &file, |bytes| bytes.extend([7; 50]));
     let disk = disk.crash(|_| Fate::Kept);
     let opened = open_folder(&disk);
@@ -530,8 +530,8 @@ fn apply(bytes: &mut Vec<u8>, damage: &Damage) {
     }
 }
 
-/// Whatever was done to the files: a repair ends, a second one has nothing to do, the log opens,
-/// and every batch whose bytes were not touched is still there.
+/// Checks that after any damage a repair finishes, a second one has nothing to do, the log opens, and every untouched
+/// batch is still there.
 fn repair_damaged(damages: &[(usize, Damage)], clean: bool) -> Result<(), TestCaseError> {
     let (disk, around) = filled();
     let around = if clean { around } else { Surroundings::default() };
@@ -568,7 +568,7 @@ fn repair_damaged(damages: &[(usize, Damage)], clean: bool) -> Result<(), TestCa
     let again = plan_repair(&disk, &folder(), &around, &mut |_| {}).unwrap();
     prop_assert_eq!(again.steps(), &[][..]);
     let left = contents(&disk);
-    // A copy that is whole with some of its bytes: of the two the repair may take either.
+    // If an intact copy of a batch overlaps this batch, the repair may keep either one.
     let overlaps = |number: usize, position: usize, size: usize| {
         let bytes: &[u8] = &damaged[number];
         left.iter().any(|other| {
@@ -577,8 +577,8 @@ fn repair_damaged(damages: &[(usize, Damage)], clean: bool) -> Result<(), TestCa
             places.into_iter().any(|place| bytes.get(place..place + other.len()) == Some(other))
         })
     };
-    // Of one that is gone a copy may be left, and that stands where others contradict it: then as
-    // many must be there as were not touched.
+    // A copy of a damaged batch may survive at a position that conflicts with other batches. Then the repair must keep
+    // at least as many batches as were untouched.
     let is_copied = |batch: &Vec<u8>| {
         let stands = |bytes: &[u8]| bytes.windows(batch.len()).any(|place| place == batch);
         left.contains(batch) && damaged.iter().any(|bytes| stands(bytes))
@@ -588,7 +588,7 @@ fn repair_damaged(damages: &[(usize, Damage)], clean: bool) -> Result<(), TestCa
         let kept = rescued || left.contains(&batch) || overlaps(number, position, batch.len());
         prop_assert!(kept, "a whole batch is gone, of byte {}", position);
     }
-    // Where the folder does not say any more whose it is nobody opens it.
+    // The log cannot be opened if its directory has lost the topic id.
     if after.topic_id == Some(identity().topic_id) {
         let known = Checkpointed {
             recovery_point: after.end,
@@ -601,7 +601,7 @@ fn repair_damaged(damages: &[(usize, Damage)], clean: bool) -> Result<(), TestCa
     Ok(())
 }
 
-/// The number of a file in its folder.
+/// The index of a file in its directory listing.
 fn number_of(name: &str) -> usize {
     let (disk, _) = filled();
     disk.list(&folder()).unwrap().iter().position(|entry| entry.name == name).unwrap()
@@ -631,7 +631,7 @@ fn a_wrong_epoch_before_a_damaged_batch_does_not_spread() {
     let segment = files(&disk, ".log").len() - 2;
     let file = files(&disk, ".log")[segment].clone();
     let all = batches(&disk, &file);
-    // The one behind it, and at the end of the segment the first one of the next.
+    // Also damage the following batch. At the end of the segment, that is the next segment's first batch.
     for number in [0, 1, all.len() - 1] {
         for around in [around, Surroundings::default()] {
             let disk = disk.crash(|_| Fate::Kept);
@@ -653,7 +653,7 @@ fn a_wrong_epoch_before_a_damaged_batch_does_not_spread() {
 
 #[test]
 fn a_wrong_offset_does_not_take_the_place_of_more_records() {
-    // The first flip makes 16 a 20, and the second one hides where the next one belongs.
+    // The first flip changes offset 16 to 20, and the second hides where the next batch belongs.
     let flips = [(1176, 2), (1250, 0)];
     let name = "00000000000000000000.log";
     let damages = flips.map(|(at, bit)| (number_of(name), Damage::Flip { at, bit }));
@@ -664,7 +664,7 @@ fn a_wrong_offset_does_not_take_the_place_of_more_records() {
 
 #[test]
 fn a_snapshot_behind_the_end_is_not_made_anew() {
-    // The last segment is empty, and of the one before the end is missing.
+    // The last segment is empty, and the previous one has lost its last batch.
     let (disk, _) = filled();
     let name = "00000000000000000051.log";
     let (last, ..) = *batches(&disk, &folder().join(name)).last().unwrap();
@@ -679,15 +679,15 @@ fn a_snapshot_behind_the_end_is_not_made_anew() {
 
 #[test]
 fn a_copy_over_others_does_not_take_whole_batches_along() {
-    // Each ends with a whole marker, whose last bytes are those that the batch behind begins with.
+    // Each copy ends with a complete marker whose last bytes equal the first bytes of the next batch.
     for (name, from, to, length) in [
         ("00000000000000000051.log", 1662, 1131, 95),
         ("00000000000000000051.log", 1604, 7, 263),
         ("00000000000000000000.log", 1773, 550, 150),
-        // Where one has only the header of a longer one, a whole one lies within that.
+        // The copy has only the header of a longer batch, and an intact batch lies within that length.
         ("00000000000000000051.log", 465, 566, 248),
         ("00000000000000000000.log", 948, 1108, 222),
-        // A whole one has lost the first bytes of its offset.
+        // An otherwise intact batch has lost the first bytes of its offset.
         ("00000000000000000074.log", 462, 1495, 193),
     ] {
         for clean in [false, true] {
@@ -725,7 +725,7 @@ fn a_repair_makes_records_durable_whose_sync_has_failed() {
     assert_eq!(check(&disk.crash(|_| Fate::Lost), &around).end, EndOffset(4));
 }
 
-/// A replica that has moved to another folder has such snapshots.
+/// A replica that has moved to another log directory has such snapshots.
 #[test]
 fn a_snapshot_may_know_more_of_deleted_records_than_the_first_one() {
     let [(copy, _), (disk, mut log)] = [records(1, 1), from_producer(7, 0, 0, 1)].map(|first| {

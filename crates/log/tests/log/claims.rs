@@ -1,5 +1,5 @@
-//! What a batch's header claims is not believed where the records say otherwise, neither of new
-//! batches nor of those that earlier versions have stored.
+//! The log does not trust a batch header that contradicts its records. This applies to new batches and to those stored
+//! by earlier versions.
 
 use crate::common::*;
 use headwater_log::*;
@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 const HOUR_MS: i64 = 3_600_000;
 
-/// A batch with the header of `spec` and other bytes in the place of its records.
+/// A batch with the header of `spec`, and `payload` instead of its records.
 fn with_payload(spec: &Spec, codec: Codec, payload: &[u8]) -> ValidBatch {
     let mut bytes = [&spec.bytes()[..61], payload].concat();
     let length = i32::try_from(bytes.len() - 12).unwrap();
@@ -28,7 +28,7 @@ fn append_batch(log: &mut Log, batch: ValidBatch) -> Result<Appended, AppendErro
     log.append_as_leader(vec![batch], LeaderEpoch(0), T0, AppendOptions::default())
 }
 
-/// Three records, of which the second is the youngest, in a batch that names no largest timestamp.
+/// A batch of three records whose header has no max timestamp. The second record is the newest.
 fn without_largest(at: i64) -> Spec {
     let records = vec![(at, 20), (at + 9, 20), (at + 3, 20)];
     Spec { records, claimed_timestamp: Some(-1), ..Spec::default() }
@@ -102,7 +102,7 @@ fn records_that_are_not_what_the_header_says_are_refused() {
             if codec != Codec::None {
                 let unreadable = ErrorCode::UnknownServerError;
                 assert_eq!(code(&garbage), unreadable, "{choice:?} {codec}");
-                // The last bytes of LZ4 hold no records. A batch that is compressed anew gets others.
+                // The last bytes of an LZ4 frame hold no records, and recompression replaces them.
                 let cut_bytes = if codec == Codec::Lz4 { 5 } else { 3 };
                 let packed = compress(codec.into(), &payload_of(&spec)).unwrap();
                 let cut = &packed[..packed.len() - cut_bytes];
@@ -135,7 +135,7 @@ fn lz4_blocks_that_depend_on_each_other_are_refused() {
     }
 }
 
-/// A log as an earlier version left it: an old batch, then young ones that name no largest timestamp.
+/// A log written by an earlier version: an old batch, then recent ones without a max timestamp.
 fn log_of_an_earlier_version(config: LogConfig) -> (MemoryDisk, Log) {
     let (disk, mut log) = new_log(config);
     let old = Spec { records: vec![(T0 - 50 * HOUR_MS, 10)], ..Spec::default() };
@@ -149,7 +149,7 @@ fn log_of_an_earlier_version(config: LogConfig) -> (MemoryDisk, Log) {
     (disk, log)
 }
 
-/// The log as it is, closed and opened, and opened after a crash; each with its segment open or closed.
+/// Checks the log without a restart, after a clean shutdown and after a crash, each with its segment active or rolled.
 fn in_every_state(config: &LogConfig, check: impl Fn(Log)) {
     for is_closed in [false, true] {
         for start in ["none", "clean", "crash"] {
@@ -181,7 +181,7 @@ fn retention_keeps_young_batches_that_name_no_largest_timestamp() {
     });
 }
 
-/// Neither the time index nor the last batch tells of the young one.
+/// Neither the time index nor the last batch reveals the recent batch.
 #[test]
 fn retention_reads_every_header_before_a_segment_goes() {
     let config = LogConfig { retention_ms: Some(24 * 3_600_000), ..small() };

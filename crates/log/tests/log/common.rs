@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 pub const T0: i64 = 1_700_000_000_000;
 
-/// What a batch is to be like.
+/// Describes a batch to build.
 #[derive(Clone, Debug)]
 pub struct Spec {
     pub base: i64,
@@ -20,11 +20,11 @@ pub struct Spec {
     pub producer: Option<(i64, i16, i32)>,
     pub attributes: i16,
     pub keys: bool,
-    /// The first record's key, counted up from record to record; where there is none, all have one.
+    /// The first record's key, incremented for each further record. If `None`, all records have the same key.
     pub first_key: Option<u8>,
-    /// What the records' timestamps count from, where that is not the first of them.
+    /// The base timestamp, if it differs from the first record's.
     pub base_timestamp: Option<i64>,
-    /// The largest timestamp that the header names, where that is not the records'.
+    /// The max timestamp in the header, if it differs from the records' maximum.
     pub claimed_timestamp: Option<i64>,
     /// Instead of records: abort (0) or commit (1), and the coordinator's epoch.
     pub marker: Option<(i16, i32)>,
@@ -133,7 +133,7 @@ impl Spec {
         valid(self.bytes())
     }
 
-    /// The bytes as they stand in a log.
+    /// The bytes as stored in a log.
     pub fn placed(&self, base: i64, epoch: i32) -> Bytes {
         Spec { base, epoch, ..self.clone() }.bytes()
     }

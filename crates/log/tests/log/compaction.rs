@@ -1,4 +1,4 @@
-//! What compaction keeps, what it takes out, and what may happen to a log meanwhile.
+//! Tests which records compaction keeps and removes, and concurrent changes to the log.
 
 use crate::common::*;
 use headwater_log::*;
@@ -53,7 +53,7 @@ pub fn map() -> KeyMap {
     KeyMap::new(1 << 16, 0.9, [1, 2])
 }
 
-/// Compacts what may be compacted, a little at a time.
+/// Compacts the cleanable part of the log in small steps.
 pub fn clean(log: &mut Log, map: &mut KeyMap, now_ms: i64) -> Result<CleaningStats, CleanError> {
     let Some(mut cleaning) = log.begin_cleaning(log.log_end(), now_ms).unwrap() else {
         return Ok(CleaningStats::default());
@@ -114,7 +114,7 @@ pub fn expect(records: &[(i64, &str)]) -> Vec<(i64, String)> {
     records.iter().map(|(offset, key)| (*offset, key.to_string())).collect()
 }
 
-/// Every offset is that of a batch: readers, followers and a recovery miss nothing.
+/// Asserts that a batch covers every offset, so that consumers, followers and recovery see no gap.
 pub fn assert_gapless(log: &Log) {
     let mut next = None;
     for batch in batches(log) {
@@ -165,7 +165,7 @@ fn a_tombstone_stays_for_its_time_and_takes_the_value_along() {
     assert_eq!(batches(&log)[1].header().delete_horizon_ms(), Some(horizon));
     assert_eq!(batches(&log)[1].header().max_timestamp, T0);
 
-    // Something new has to be there for another compaction.
+    // Another compaction only runs if there are new records.
     let again = |log: &mut Log, now_ms| {
         put(log, &[("c", Some("1"))], BatchOptions::default());
         close(log, &disk);
@@ -187,7 +187,7 @@ fn a_producer_goes_on_after_its_records_are_gone() {
     clean(&mut log, &mut map(), NOW).unwrap();
     assert_eq!(found(&log), expect(&[(4, "a"), (5, "b")]));
     assert_gapless(&log);
-    // Nothing but the batches says who has written.
+    // Delete the snapshots, so that producer state must be rebuilt from the batches.
     for file in disk.list(&folder()).unwrap() {
         if file.name.ends_with(".snapshot") {
             disk.run(&DiskTask::Unlink(folder().join(file.name))).unwrap();
@@ -234,7 +234,7 @@ fn aborted_records_go_at_once_and_markers_after_their_time() {
     put(&mut log, &[("b", Some("committed"))], sent(8, 0));
     append(&mut log, &marker(7, 0, 0, 3)).unwrap();
     append(&mut log, &marker(8, 0, 1, 3)).unwrap();
-    // Their state is that of later batches.
+    // Append later batches, so that the producers' state does not depend on the markers.
     put(&mut log, &[("c", Some("1"))], stamped(7, 0, 1));
     put(&mut log, &[("b", Some("2"))], stamped(8, 0, 1));
     close(&mut log, &disk);
@@ -249,7 +249,7 @@ fn aborted_records_go_at_once_and_markers_after_their_time() {
     };
     assert_eq!(markers(&log), [None, None], "their batches were there until now");
 
-    // A leader keeps them for a follower that lags. Otherwise it must learn which one has gone.
+    // A leader keeps the markers for a lagging follower. Otherwise it needs the offset of the last removed marker.
     let late = NOW + RETENTION_MS as i64;
     for (now_ms, keeps, expected) in [(NOW, false, 2), (late, true, 2), (late, false, 0)] {
         put(&mut log, &[("d", Some("1"))], BatchOptions::default());
@@ -304,7 +304,7 @@ fn a_log_of_which_nothing_can_be_compacted_is_not_dirty() {
         put(&mut log, &[("a", Some("1"))], BatchOptions::default());
     }
     sync(&mut log, &disk);
-    // The log begins in the middle of the segment that is written.
+    // The log starts in the middle of the active segment.
     log.delete_records(Offset(1), log.log_end()).unwrap();
     assert!(log.begin_cleaning(log.log_end(), NOW).unwrap().is_none());
     let cleanable = log.cleanable(log.log_end(), NOW).unwrap();
@@ -368,7 +368,7 @@ fn small_segments_become_one_and_large_ones_stay() {
     assert_eq!(log.segments_count(), 4, "five of them fit into 4000 bytes");
     assert_eq!(found(&log).len(), 12);
 
-    // What comes out as it went in is left alone.
+    // Segments that compaction does not change are not replaced.
     log.tidy_up(NOW, log.log_end()).unwrap();
     while disk.run_submitted().is_some() {}
     put(&mut log, &[("new", Some("1"))], BatchOptions::default());
@@ -516,7 +516,7 @@ fn who_reads_an_old_segment_reads_on() {
 #[test]
 fn a_consumer_is_given_a_record_where_there_is_one() {
     let (disk, mut log) = new_log(compacted());
-    // What is left of the first segment says nothing but the epochs that it had.
+    // After compaction, the first segment has only empty batches that preserve its leader epochs.
     for epoch in 0..12 {
         let sent = vec![batch(&[("a", Some("old"))], BatchOptions::default())];
         log.append_as_leader(sent, LeaderEpoch(epoch), NOW, AppendOptions::default()).unwrap();
@@ -533,7 +533,7 @@ fn a_consumer_is_given_a_record_where_there_is_one() {
         let read = log.read_records(Offset(from), limit).unwrap();
         assert_eq!((read.first, read.next), (Offset(12), Offset(13)), "from {from}");
     }
-    // It is not committed yet.
+    // The record is not committed yet.
     let limit = ReadLimit { upper: EndOffset(12), ..limit };
     assert_eq!(log.read_records(Offset(0), limit).unwrap().next, Offset(12));
 }
@@ -548,7 +548,7 @@ fn a_consumer_is_given_what_is_behind_the_rest_of_a_batch() {
     close(&mut log, &disk);
     clean(&mut log, &mut map(), NOW).unwrap();
     assert_eq!(found(&log), expect(&[(0, "first"), (2, "a")]));
-    // The first batch has the offset 1 still, and nothing there.
+    // The first batch still covers offset 1, but has no record there.
     for max_bytes in [1, 1 << 20] {
         let limit = ReadLimit { max_bytes, at_least_one: true, upper: log.log_end() };
         assert_eq!(log.read(Offset(1), limit).unwrap().next, Offset(2));
@@ -578,7 +578,7 @@ fn gaps_of_another_compaction_are_no_damage_when_the_policy_changes() {
         let log = open_on(&disk, small(), kind).unwrap();
         assert_eq!(found(&log), expect(&[(0, "a"), (5, "a"), (9, "a")]));
     }
-    // Where ours comes across them it closes them.
+    // Our compaction fills the gaps that it finds.
     let mut log = open_on(&disk, compacted(), OpenKind::AfterCleanStop(closed)).unwrap();
     clean(&mut log, &mut map(), NOW).unwrap();
     assert_gapless(&log);
@@ -669,7 +669,7 @@ fn messages_from_before_kafka_0_11_are_compacted_too() {
         }
     }
     let expected = [(0, "a", -1), (1, "b", -1), (2, "c", T0 + 2), (5, "a", T0 + 5), (7, "d", T0)];
-    // Of what was compacted before only that goes which is there anew.
+    // An already compacted record is removed only if its key has been written again.
     assert_eq!(found, expected.map(|(offset, key, time)| (offset, key.into(), time)));
     assert_gapless(&log);
     let kind = OpenKind::AfterCleanStop(log.close_clean().unwrap());

@@ -1,5 +1,5 @@
-//! Compaction beside a plain list of everything that was ever written, through rolls, crashes, changes of
-//! policy and producers that go on.
+//! Checks compaction against a plain list of all written records, across rolls, crashes, policy changes and continuing
+//! producers.
 
 use crate::common::*;
 use crate::compaction::{
@@ -22,14 +22,14 @@ enum Step {
     },
     Roll,
     Sync,
-    /// With room for so many keys; `steps` of it, or all.
+    /// Compacts with a map of `slots` keys, for `steps` steps or to completion.
     Compact {
         slots: usize,
         steps: Option<u8>,
     },
     Wait,
     ChangePolicy,
-    /// A producer begins anew, under a new epoch or as another one.
+    /// A producer restarts with a new epoch or a new id.
     Restart {
         producer: u8,
         has_new_id: bool,
@@ -62,7 +62,7 @@ fn step() -> impl Strategy<Value = Step> {
 
 #[derive(Clone, Copy, Default)]
 struct Producer {
-    /// How often it came back as another one.
+    /// The number of restarts with a new producer id.
     lives: i64,
     epoch: i16,
     /// Its next sequence.
@@ -82,8 +82,8 @@ struct World {
     log: Log,
     config: LogConfig,
     now_ms: i64,
-    /// All that was written and not lost in a crash, by offset: key, value, and for a tombstone the
-    /// earliest time from which on it may be gone.
+    /// All records that were written and not lost in a crash, by offset: key, value, and for a tombstone the earliest
+    /// time at which it may be removed.
     written: BTreeMap<i64, (String, Option<String>, Option<i64>)>,
     producers: BTreeMap<u8, Producer>,
 }
@@ -172,7 +172,7 @@ impl World {
         let mut options = BatchOptions::default();
         if let Some(number) = producer {
             let producer = self.producers.entry(number).or_default();
-            // Who was never heard of has no epoch to leave.
+            // A producer that has not written yet has no epoch to bump.
             if std::mem::take(&mut producer.has_new_epoch) && producer.next > 0 {
                 (producer.epoch, producer.next) = (producer.epoch + 1, 0);
             }
@@ -192,7 +192,7 @@ impl World {
 
     fn compact(&mut self, slots: usize, steps: Option<u8>) {
         let mut map = KeyMap::new(slots * 16, 0.9, [3, 4]);
-        // Their time begins with the first compaction.
+        // A tombstone's retention starts at its first compaction.
         for (_, _, gone_ms) in self.written.values_mut().filter(|(_, value, _)| value.is_none()) {
             gone_ms.get_or_insert(self.now_ms + RETENTION_MS as i64);
         }
@@ -222,7 +222,7 @@ impl World {
         for (offset, key, value) in &found {
             let (written_key, written_value, _) = &self.written[offset];
             assert_eq!((key, value), (written_key, written_value), "at {offset}");
-            // Where a key was compacted away nothing older of it comes back.
+            // Once a key's newest record is removed, no older record of that key may appear.
             let is_there = found.iter().any(|(at, ..)| *at == newest[key].0);
             assert!(is_there, "{key} is back at {offset}");
         }

@@ -1,5 +1,5 @@
-//! A compacted segment takes the place of the old ones: whenever the power fails, the disk is full or somebody
-//! else changes the log.
+//! Tests the swap of a compacted segment for the old ones under power loss, a full disk and concurrent changes to the
+//! log.
 
 use crate::common::*;
 use crate::compaction::*;
@@ -7,7 +7,7 @@ use headwater_log::*;
 use headwater_protocol::records::*;
 use headwater_types::*;
 
-/// Has a log take over a segment that is ready, with the syncs that this takes.
+/// Swaps a finished segment into the log, including the required syncs.
 fn take(log: &mut Log, cleaning: &mut Cleaning, map: &mut KeyMap) -> Result<Taken, ChangeError> {
     log.take_cleaned(cleaning, NOW)?;
     for _ in 0..2 {
@@ -17,7 +17,8 @@ fn take(log: &mut Log, cleaning: &mut Cleaning, map: &mut KeyMap) -> Result<Take
     Ok(Taken::More)
 }
 
-/// Merges three segments, and stops after so many operations of the swap. Also returns whether the swap has ended.
+/// Merges three segments, and stops after `moment` disk operations of the swap. Also returns whether the swap
+/// completed.
 fn swap_until(moment: u64) -> (MemoryDisk, Checkpointed, bool) {
     let (disk, mut log) = new_log(compacted());
     for _ in 0..3 {
@@ -27,7 +28,7 @@ fn swap_until(moment: u64) -> (MemoryDisk, Checkpointed, bool) {
     }
     put(&mut log, &[("c", Some("1"))], BatchOptions::default());
     sync(&mut log, &disk);
-    // Nothing of it is read again when the log is opened.
+    // With this checkpoint, opening the log does not scan the records again.
     let (end, cleaned_to) = (log.log_end(), log.cleaned_to());
     let known =
         Checkpointed { recovery_point: end, known_end: end, log_start: Offset(0), cleaned_to };
@@ -66,7 +67,7 @@ fn a_power_cut_leaves_the_old_segments_or_the_new_one() {
     for moment in 0.. {
         let (disk, known, is_taken) = swap_until(moment);
         let pending = disk.pending().len();
-        // All that may be left of a few operations, and some of what may be of many.
+        // Try every outcome if few operations are pending, and a sample if many are.
         for fates in 0..1u64 << pending.min(6) {
             let mut bits = match pending {
                 0..=6 => fates,
@@ -92,8 +93,8 @@ fn a_power_cut_leaves_the_old_segments_or_the_new_one() {
     }
 }
 
-/// A closed segment as Kafka before 2.0 could leave it: its last offsets are further from its name than
-/// an index can say. Behind it comes the one that is written.
+/// A closed segment as Kafka before 2.0 could leave it: its last offsets overflow the index's relative offsets. The
+/// active segment follows it.
 fn with_far_offsets(keys: &[(i64, &str)]) -> (MemoryDisk, Log) {
     let (disk, mut log) = new_log(compacted());
     put(&mut log, &[("a", Some("1"))], BatchOptions::default());
@@ -221,7 +222,7 @@ fn a_swap_may_be_met_at_any_moment() {
         for moment in 0..moments {
             match moment % 2 {
                 0 => {
-                    // Producers wait for the log meanwhile: there is no time for a sync.
+                    // This call blocks producers, so it must not sync.
                     let syncs = [OperationKind::Sync, OperationKind::SyncFolder];
                     let broken = syncs.map(|kind| (kind, std::io::ErrorKind::Other));
                     disk.plan_failures(|plan| plan.by_kind.extend(broken));
@@ -235,7 +236,7 @@ fn a_swap_may_be_met_at_any_moment() {
         }
         change(&mut log);
         let left = found(&log);
-        // It finds out when it comes back, or does not come back.
+        // The cleaner notices the change at its next call, if it makes one.
         let taken = log.take_cleaned(&mut cleaning, NOW).unwrap();
         assert!(taken == Taken::Outdated || !["truncated", "emptied"].contains(name), "{name}");
         assert!(taken == Taken::More || found(&log) == left, "{name} at {moments}");
@@ -252,7 +253,7 @@ fn a_swap_may_be_met_at_any_moment() {
             assert_eq!(log.damage(), None, "{name} at {moments}");
             assert_eq!(found(&log), left, "{name} at {moments}");
         }
-        // Another one has a free way.
+        // Nothing blocks the next compaction.
         put(&mut log, &[("d", Some("1"))], BatchOptions::default());
         close(&mut log, &disk);
         clean(&mut log, &mut map, NOW).unwrap();
@@ -286,7 +287,7 @@ fn a_full_disk_costs_the_compaction_and_not_the_log() {
         }
         let files = disk.list(&folder()).unwrap();
         let is_there = |end: &str| files.iter().any(|file| file.name.ends_with(end));
-        // From then on the new segment counts, and there is no way back.
+        // Once the `.log.swap` file exists, the swap is committed and cannot be undone.
         let counts = is_there(".log.swap");
         assert_eq!(log.failure().is_some(), counts, "{moment}");
         if !counts {

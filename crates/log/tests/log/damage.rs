@@ -1,4 +1,4 @@
-//! Whatever the files hold, nothing panics, and what is served was once written.
+//! No file contents cause a panic, and the log serves only data that was written to it.
 
 use crate::common::*;
 use headwater_log::*;
@@ -114,8 +114,7 @@ proptest! {
     }
 }
 
-/// Where everything is checked batch by batch, one flipped bit loses a tail at most; what is left
-/// is as it was written.
+/// If recovery checks every batch, a flipped bit loses at most the log's tail, and the rest is unchanged.
 #[test]
 fn one_flipped_bit_is_found_where_everything_is_checked() {
     let (disk, _, all) = filled();
@@ -133,14 +132,14 @@ fn one_flipped_bit_is_found_where_everything_is_checked() {
                 continue; // A larger base offset looks like a gap that compaction left.
             }
             let left = read_all(&log, log.log_start());
-            // Base offset and leader epoch are under no checksum in Kafka's format.
+            // In Kafka's format, the checksum does not cover the base offset and the leader epoch.
             let same = left.iter().zip(&all).filter(|(left, all)| left != all).count();
             assert!(same <= 1 && left.len() <= all.len(), "{} bit {bit}: {same}", entry.name);
         }
     }
 }
 
-/// The index of the segment that is written on is read as it is after a clean stop.
+/// After a clean shutdown, the active segment's index is loaded as it is.
 #[test]
 fn a_flipped_bit_in_an_index_hides_no_record() {
     let (disk, mut log) = new_log(LogConfig { segment_bytes: 1 << 20, ..small() });
@@ -167,7 +166,7 @@ fn a_flipped_bit_in_an_index_hides_no_record() {
     }
 }
 
-/// A broker takes a read error for a failing disk, and gives up the whole log folder.
+/// A broker treats a read error as a disk failure, and takes the whole log directory offline.
 #[test]
 fn an_index_that_goes_bad_after_its_check_fails_no_read() {
     let (disk, mut log) = new_log(small());

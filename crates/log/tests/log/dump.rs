@@ -1,4 +1,4 @@
-//! Looking into the files of a log.
+//! Dumping the files of a log.
 
 use crate::common::*;
 use headwater_log::dump::*;

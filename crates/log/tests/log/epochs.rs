@@ -1,5 +1,4 @@
-//! The file of leader epochs has no checksum: where it is not what was written, the batches say what
-//! it should be.
+//! The leader epoch checkpoint has no checksum. If it is corrupt, the log restores it from the batches.
 
 use crate::common::*;
 use headwater_log::*;
@@ -9,7 +8,7 @@ fn config() -> LogConfig {
     LogConfig { segment_bytes: 1000, ..small() }
 }
 
-/// A log in several segments whose leaders changed now and then, after one batch or more.
+/// A log with several segments and leader epochs. Each epoch has at least one batch.
 fn filled() -> (MemoryDisk, Checkpointed, Vec<u8>, String) {
     let (disk, mut log) = new_log(config());
     let epochs = [0, 0, 0, 1, 1, 1, 1, 3, 3, 4, 5, 5, 5, 5, 5, 6, 6, 6, 6, 6, 6, 6, 6];
@@ -64,7 +63,7 @@ fn a_flipped_bit_damages_no_batch_and_is_mended() {
                 }
             }
             if file(&disk) != written {
-                // It means the same.
+                // The file differs only in characters that do not change its meaning.
                 let spaces = file(&disk).replace(['\r', '\t', '+'], "");
                 assert_eq!(spaces, written, "{bit}");
             }
@@ -72,7 +71,7 @@ fn a_flipped_bit_damages_no_batch_and_is_mended() {
     }
 }
 
-/// A recovery that begins within a segment has only the file to say what was before.
+/// A recovery that begins within a segment has only the file as a source for earlier epochs.
 #[test]
 fn a_flipped_bit_does_not_mislead_a_recovery_that_begins_within_a_segment() {
     let config = || LogConfig { segment_bytes: 1 << 20, ..small() };
@@ -104,12 +103,12 @@ fn a_flipped_bit_does_not_mislead_a_recovery_that_begins_within_a_segment() {
     }
 }
 
-/// A batch whose epoch is not between its neighbours' is wrong itself, however the file has it.
+/// A batch whose epoch is not between its neighbours' epochs is corrupt, regardless of the file.
 #[test]
 fn a_batch_that_stands_out_is_damaged() {
     let (disk, mut log) = new_log(config());
     for epoch in [0, 1, 2] {
-        // A segment for itself: only those of others are its neighbours.
+        // Give each batch its own segment, so that its neighbours are in other segments.
         log.roll(T0).unwrap();
         let batches = vec![records(1, 60).valid()];
         log.append_as_leader(batches, LeaderEpoch(epoch), T0, AppendOptions::default()).unwrap();
@@ -128,14 +127,14 @@ fn a_batch_that_stands_out_is_damaged() {
     }
 }
 
-/// A power cut may leave the file without the newest epochs, because the journal stands in for it.
+/// A power cut may leave the file without the newest epochs, because the journal is synced instead of the file.
 fn make_stale(disk: &MemoryDisk) {
     let file = disk.open(&path(), OpenMode::Truncate).unwrap();
     file.write_at(&[b"0\n1\n0 0\n"], 0).unwrap();
     file.sync().unwrap();
 }
 
-/// Opens a log whose records are durable, and walks all of them.
+/// Opens a log whose records are durable, and scans all of them.
 fn recover(disk: &MemoryDisk, known: Checkpointed) -> Log {
     let known =
         Checkpointed { recovery_point: EndOffset(0), known_end: known.recovery_point, ..known };
@@ -159,7 +158,7 @@ fn a_recovery_makes_the_epochs_durable_that_the_file_lacks() {
     assert_eq!(file(&disk.crash(|_| Fate::Lost)), written);
 }
 
-/// A leader that forgot them would make its followers cut sound records, and fetch them again without end.
+/// A leader that lost these epochs would make its followers truncate valid records and refetch them forever.
 #[test]
 fn a_damaged_tail_keeps_the_epochs_of_the_batches_before_it() {
     let (disk, known, ..) = filled();

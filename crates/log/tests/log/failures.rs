@@ -1,4 +1,4 @@
-//! Disks that fail, fill up, or forget.
+//! Disks that fail, fill up, or lose writes.
 
 use crate::common::*;
 use headwater_log::*;
@@ -28,7 +28,7 @@ fn a_failed_sync_is_final() {
     assert_eq!(read_all(&log, Offset(0)).len(), 2 * records(1, 1).bytes().len(), "reads go on");
 }
 
-/// The system calls a second try a success, though it dropped the data with the first.
+/// The OS reports success for the second sync, although it dropped the data when the first one failed.
 #[test]
 fn a_sync_under_way_is_worth_nothing_when_another_one_fails() {
     let (disk, mut log) = new_log(small());
@@ -86,7 +86,7 @@ fn script(disk: &MemoryDisk) -> (i64, Vec<u8>) {
             Err(_) => continue,
         }
         if n == 7 {
-            // From here on nobody relies on what lies behind.
+            // From here on, records past the truncation point no longer count as acknowledged.
             let kept = 5 * spec.bytes().len();
             acknowledged = (acknowledged.0.min(10), acknowledged.1);
             acknowledged.1.truncate(kept);

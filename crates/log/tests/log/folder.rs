@@ -1,4 +1,4 @@
-//! Log folders: whose they are, what they remember, how they are left.
+//! Log directories: identity, checkpoints and shutdown.
 
 use crate::common::*;
 use headwater_log::check::{
@@ -109,7 +109,7 @@ fn a_clean_stop_is_believed_once() {
     assert_eq!(folder.clean_stop(), None);
 }
 
-/// Files of closed segments are kept open for the next reader, by their paths.
+/// Open files of closed segments are cached by path for the next reader.
 #[test]
 fn a_log_reads_nothing_of_a_deleted_one_of_its_name() {
     let place = tempfile::tempdir().unwrap();
@@ -146,7 +146,7 @@ fn a_deleted_log_leaves_nothing_to_the_next_of_its_name() {
     append(&mut log, &records(1, 1)).unwrap();
     assert_eq!(folder.checkpoint("orders", PartitionIndex(3)), PartitionCheckpoint::default());
     drop(folder);
-    // Whatever of it reached the disk: the old recovery point is not among it.
+    // The old recovery point is gone, regardless of which writes reached the disk.
     for fate in [Fate::Lost, Fate::Kept] {
         let folder = open(&disk.crash(|_| fate), options()).unwrap();
         assert_eq!(folder.checkpoint("orders", PartitionIndex(3)), PartitionCheckpoint::default());
@@ -180,7 +180,7 @@ fn how_far_a_log_was_compacted_is_checkpointed_as_in_kafka() {
     let mut log = folder.open_log(identity(), config, T0).unwrap();
     assert_eq!(log.cleaned_to(), Offset(3));
     log.truncate_to(EndOffset(1), T0).unwrap();
-    // The batch that held it is gone as a whole.
+    // The whole batch that contained the offset is removed.
     assert_eq!((log.log_end(), log.cleaned_to()), (EndOffset(0), Offset(0)));
 }
 
@@ -191,11 +191,11 @@ fn checkpoints_of_partitions_that_are_gone_are_dropped() {
     let empty = PartitionCheckpoint { log_start: Offset(7), ..known };
     let deleted = format!("/data/ghost-3.{:032x}-delete", u128::from_be_bytes([7; 16]));
     for (checkpoint, gone, left) in [
-        // Nobody says of which topic it is, as before there was a file that does.
+        // The entry has no topic id, as in versions without `.headwater-topics`.
         (known, Some("/data/.headwater-topics"), "0\n0\n"),
         (empty, None, "0\n0\n"),
         (known, Some(deleted.as_str()), "0\n0\n"),
-        // Its records were durable, and nobody has given them up.
+        // The entry stays, because its records were durable and never deleted.
         (known, None, "0\n2\nghost 3 7\n#crc32=18321434 0 0\n"),
     ] {
         let disk = memory_disk();
@@ -221,7 +221,7 @@ fn other(topic: &str, id: u8) -> LogIdentity {
     LogIdentity { topic: topic.into(), topic_id: Uuid([id; 16]), ..identity() }
 }
 
-/// How far the knowledge of a log's records has come.
+/// Where a log's durable end was last recorded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum KnownTo {
     Journal,
@@ -229,7 +229,7 @@ enum KnownTo {
     CleanStop,
 }
 
-/// A disk on which a log of six records was left, with another one beside it.
+/// A disk with a log of six records and a second log.
 fn left(known_to: KnownTo) -> MemoryDisk {
     let disk = memory_disk();
     let folder = open(&disk, options()).unwrap();
@@ -259,7 +259,7 @@ fn left(known_to: KnownTo) -> MemoryDisk {
     }
     drop(folder);
     let found = disk.crash(|_| Fate::Lost);
-    // What stood in the journal alone is in the log's files from here on.
+    // Replay the journal into the logs' files.
     if known_to != KnownTo::CleanStop {
         drop(open(&found, options()).unwrap());
     }
@@ -280,7 +280,7 @@ fn a_log_whose_folder_is_gone_is_not_taken_for_a_new_one() {
         // A crash may have kept a checkpoint from being rewritten.
         let expected: &[_] = if report.clean_stop { &[Meaning::Missing] } else { &[] };
         assert_eq!(found, expected, "{known_to:?}");
-        // The start after that misses them, too, and so does the one after it lost power.
+        // The next start also reports the missing records, and so does a start after a power loss.
         for fate in [Fate::Kept, Fate::Lost, Fate::Kept] {
             let folder = open(&disk, options()).unwrap();
             assert!(folder.expects_log(&identity()), "{known_to:?}");
@@ -296,12 +296,12 @@ fn a_log_whose_folder_is_gone_is_not_taken_for_a_new_one() {
     }
 }
 
-/// Whoever repairs it says that the records are given up.
+/// By running the repair, the operator accepts the loss of the records.
 #[test]
 fn a_repair_lets_a_log_whose_folder_is_gone_begin_anew() {
     for known_to in [KnownTo::Journal, KnownTo::Checkpoint, KnownTo::CleanStop] {
         let disk = lose_folder(&left(known_to));
-        // Whether a start has missed them before makes no difference.
+        // It makes no difference whether an earlier start has detected the loss.
         for was_started in [false, true] {
             let disk = disk.crash(|_| Fate::Kept);
             let folder = open(&disk, options()).unwrap();
@@ -326,7 +326,7 @@ fn a_repair_lets_a_log_whose_folder_is_gone_begin_anew() {
             let point = PartitionCheckpoint { recovery_point: mended.end, ..Default::default() };
             folder.write_checkpoints(&[(identity(), point)]).unwrap();
             drop(folder);
-            // A consumer that has committed an offset goes on there.
+            // A consumer can resume at its committed offset.
             let folder = open(&disk.crash(|_| Fate::Kept), options()).unwrap();
             let mut log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
             assert_eq!(log.damage(), None, "{known_to:?}");
@@ -359,7 +359,7 @@ fn a_partition_that_was_given_up_is_not_missed() {
         sync(&mut log, &disk);
         let said = [checkpoint(&log)];
         folder.write_checkpoints(&said).unwrap();
-        // Somebody has asked the log already, and writes what it said when it is gone.
+        // A checkpoint writer has already read the log's offsets, and writes them after the log is gone.
         let turn = folder.take_checkpoint_turn();
         match moved {
             true => folder.hand_over(&identity(), Uuid([3; 16])).unwrap(),
@@ -382,7 +382,7 @@ fn a_new_partition_whose_folder_was_cut_short_is_no_damage_after_a_clean_stop() 
     let folder = open(&disk, options()).unwrap();
     disk.create_folder(Path::new("/data/orders-3")).unwrap();
     disk.open(path, OpenMode::Create).unwrap();
-    // Nobody has opened it between the crash and the stop.
+    // The log was not opened between the crash and the shutdown.
     folder.close_clean(&[], 7).unwrap();
     drop(folder);
     let folder = open(&disk, options()).unwrap();
@@ -412,7 +412,7 @@ fn a_new_folder_may_hold_what_file_systems_and_git_leave() {
         (".snapshot", true),
         ("lost+found", true),
         ("photos", false),
-        // A broker has written these: the folder has lost its identity.
+        // A broker wrote these, so the log directory has lost its identity.
         (".kafka_cleanshutdown", false),
         (".headwater-journal-0", false),
         ("orders-0", false),
@@ -430,7 +430,7 @@ fn only_a_folder_without_partitions_is_formatted() {
     let path = Path::new("/data");
     let id = |byte| FolderOptions { new_directory_id: Uuid([byte; 16]), ..options() };
     LogFolder::format(&disk, path, id(3)).unwrap();
-    // A start on an empty mount point has left this: it takes the place of the lost folder.
+    // A start on an empty mount point leaves this state. Formatting makes it the lost log directory's replacement.
     drop(open(&disk, id(9)).unwrap());
     LogFolder::format(&disk, path, id(4)).unwrap();
     assert_eq!(open(&disk, id(9)).unwrap().directory_id(), Uuid([4; 16]));
@@ -464,7 +464,7 @@ fn a_folder_that_takes_the_place_of_a_lost_one_says_so_until_that_is_known() {
     open(&disk, options()).unwrap().note_begun().unwrap();
     assert!(!begins_anew(&disk.crash(|_| Fate::Lost)));
 
-    // Somebody copies the file that names the folder.
+    // An operator copies `meta.properties` into an empty directory.
     let meta = path.join("meta.properties");
     let text = read_whole(&disk, &meta, 1_000).unwrap().unwrap();
     let disk = memory_disk();
@@ -484,13 +484,13 @@ fn a_log_without_a_folder_is_a_new_one_where_nothing_is_missed() {
             assert!(!expected && log.damage().is_none(), "{known_to:?}");
             append(&mut log, &records(1, 10)).unwrap();
         };
-        // It never held a record.
+        // The log never held a record.
         let never = other("never", 6);
         open_new(&left(known_to), never);
         // Another topic has the name by now.
         let renewed = LogIdentity { topic_id: Uuid([8; 16]), ..identity() };
         open_new(&lose_folder(&left(known_to)), renewed);
-        // It was deleted, or given up to another folder, and comes back.
+        // The log was deleted or moved to another log directory, and now returns.
         for fate in [Fate::Lost, Fate::Kept] {
             let disk = left(known_to);
             let folder = open(&disk, options()).unwrap();
@@ -566,7 +566,7 @@ fn strays_with_the_same_topic_id_are_all_kept() {
     }
     let entries = disk.list(Path::new("/data")).unwrap();
     assert_eq!(entries.iter().filter(|entry| entry.name.ends_with("-stray")).count(), 8);
-    // The true id differs from a damaged one in a few bits, so no later name may be near it.
+    // The true id differs from a damaged one in a few bits, so the ids in later stray names must not resemble it.
     let near = entries.iter().filter(|entry| entry.name.contains(&"01".repeat(12)));
     assert_eq!(near.count(), 1);
 }

@@ -64,7 +64,7 @@ fn a_log_without_files_notes_its_epoch_with_its_first_record() {
     assert_eq!(epoch_end(&log, 2), Some((2, 1)));
 }
 
-/// Else a follower and its leader would tell each other the same for ever.
+/// Otherwise a follower and its leader would repeat the same exchange forever.
 #[test]
 fn truncation_forgets_an_epoch_that_had_no_records() {
     for to in [3, 9] {
@@ -116,7 +116,7 @@ fn a_follower_goes_on_within_a_batch_that_stands_for_compacted_ones() {
     let expected = [placed(0, 1), placed(1, 1), rest, placed(8, 1)];
     let expected: Vec<u8> = expected.iter().flat_map(|batch| batch.bytes().to_vec()).collect();
     assert_eq!(read_all(&log, Offset(0)), expected);
-    // What has gone by altogether is an error, and so is a batch with records.
+    // A placeholder entirely below the log end is an error, and so is an overlapping batch with records.
     for sent in [stand_in(1, 8), valid(records(3, 10).placed(8, 1))] {
         log.append_fetched(vec![sent], LeaderEpoch(1), T0).unwrap_err();
     }
@@ -125,7 +125,7 @@ fn a_follower_goes_on_within_a_batch_that_stands_for_compacted_ones() {
     assert_eq!(read_all(&log, Offset(0)), expected);
 }
 
-/// The leader's records were deleted up to somewhere within a batch.
+/// The leader's log start offset is in the middle of a batch.
 #[test]
 fn an_empty_log_begins_with_the_batch_that_holds_its_start() {
     for had_files in [false, true] {
@@ -171,7 +171,7 @@ fn a_set_larger_than_a_segment_becomes_several() {
     assert_eq!(read_all(&log, Offset(0)), all);
 }
 
-/// Programs of the first release.
+/// Programs written for the first release use these calls.
 #[test]
 #[expect(deprecated)]
 fn the_old_calls_still_work() {

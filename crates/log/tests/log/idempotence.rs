@@ -1,4 +1,4 @@
-//! What a log remembers of its producers.
+//! The producer state of a log.
 
 use crate::common::*;
 use headwater_log::*;
@@ -126,7 +126,7 @@ fn a_batch_does_not_overtake_one_that_found_no_room() {
 
 #[test]
 fn damage_to_an_earlier_header_hides_no_repeat_after_a_restart() {
-    // In the base offset, and in the length.
+    // Damage the base offset, then the length.
     for byte in [5, 8] {
         let (disk, mut log) = new_log(small());
         for sequence in 0..8 {

@@ -1,4 +1,4 @@
-//! Folders that Apache Kafka 4.3.1 wrote.
+//! Log directories that Apache Kafka 4.3.1 wrote.
 
 use crate::common::*;
 use headwater_log::*;
@@ -40,7 +40,7 @@ fn identity_of(found: &FoundPartition) -> LogIdentity {
     }
 }
 
-/// As the topics were configured.
+/// The configs that the fixture's topics had.
 fn config(topic: &str) -> Arc<LogConfig> {
     Arc::new(LogConfig {
         index_interval_bytes: if topic == "plain" { 200 } else { 100 },
@@ -92,7 +92,7 @@ fn a_cleanly_stopped_folder_opens_and_reads() {
     assert_eq!(aborted.len(), 5);
 }
 
-/// What we write for the same batches is what Kafka wrote, byte for byte.
+/// For the same batches, our files equal Kafka's byte for byte.
 #[test]
 fn the_same_appends_give_the_same_files() {
     for name in ["plain-0", "txn-0"] {
@@ -128,7 +128,7 @@ fn the_same_appends_give_the_same_files() {
     }
 }
 
-/// After losing everything but the log files, everything else comes out the same.
+/// If only the `.log` files remain, recovery rebuilds the other files identically.
 #[test]
 fn recovery_makes_the_same_indexes_and_snapshots() {
     let (target, disk) = copy();

@@ -55,7 +55,7 @@ fn a_truncated_abort_does_not_hide_the_commit_in_its_place() {
     let (disk, mut log) = new_log(dense());
     abort_one(&mut log);
     log.close_clean().unwrap();
-    // As in a folder of Apache Kafka.
+    // Apache Kafka does not write this file.
     disk.run(&DiskTask::Unlink(first_file("txncrc"))).unwrap();
     log.truncate_to(EndOffset(1), T0).unwrap();
     append(&mut log, &marker(1, 0, 1, 0)).unwrap();

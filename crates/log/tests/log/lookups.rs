@@ -1,4 +1,4 @@
-//! Whatever happens to a log, its epochs and timestamps are found where its batches have them.
+//! After any sequence of operations, lookups by epoch and timestamp match the log's batches.
 
 use crate::common::*;
 use headwater_log::*;

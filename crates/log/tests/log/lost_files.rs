@@ -29,7 +29,7 @@ fn filled(is_compacted: bool) -> (MemoryDisk, Log, Checkpointed) {
             log.take_cleaned(&mut cleaning, T0).unwrap() == Taken::More
         } {}
     }
-    // The checkpoint of the start lags behind retention.
+    // The log start offset checkpoint lags behind retention.
     let known = Checkpointed { log_start: Offset(0), ..log.close_clean().unwrap() };
     assert!(bases(&disk).len() >= 5);
     (disk, log, known)
@@ -43,7 +43,7 @@ fn bases(disk: &MemoryDisk) -> Vec<i64> {
     names(disk).filter_map(|name| name.strip_suffix(".log")?.parse().ok()).collect()
 }
 
-/// A copy of the disk without the files whose names begin so.
+/// A copy of the disk without the files whose names begin with `prefix`.
 fn without(disk: &MemoryDisk, prefix: &str) -> MemoryDisk {
     let disk = disk.crash(|_| Fate::Kept);
     for name in names(&disk).filter(|name| name.starts_with(prefix)) {

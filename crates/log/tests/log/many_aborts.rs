@@ -4,7 +4,7 @@ use crate::common::*;
 use headwater_log::*;
 use headwater_types::*;
 
-/// A log that was opened again, with so many aborts in its closed segment. Its index was written in several steps.
+/// A reopened log with `count` aborts in its closed segment. Its index was written in several steps.
 fn with_aborts(count: i32) -> (MemoryDisk, Log) {
     let config = LogConfig { segment_bytes: 1 << 30, ..small() };
     let (disk, mut log) = new_log(config.clone());
@@ -32,7 +32,7 @@ fn a_fetch_reads_one_block_of_the_index_and_notices_damage_in_it() {
         for from in (0..790).step_by(2) {
             assert_eq!(firsts(&log, from), [from, from + 2]);
         }
-        // A reader of the whole index would find this damage, and walk the segment.
+        // Reading the whole index would find this damage and trigger a scan of the segment.
         let index = folder().join("00000000000000000000.txnindex");
         assert!(disk.flip_bit(&index, 17 * 8));
         let before = disk.operations();

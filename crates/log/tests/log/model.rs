@@ -1,4 +1,4 @@
-//! A log does what a plain list of batches does, whatever is asked of it in whatever order.
+//! A log behaves like a plain list of batches under any sequence of operations.
 
 use crate::common::*;
 use headwater_log::*;
@@ -38,7 +38,7 @@ enum Step {
     Crash {
         fates: u64,
     },
-    /// A crash that takes all that was not synced.
+    /// A crash that loses all unsynced writes.
     PowerCut,
 }
 
@@ -126,7 +126,7 @@ impl World {
                 let to = self.pick(at);
                 self.log.truncate_to(EndOffset(to), T0).unwrap();
                 self.batches.retain(|batch| batch.last < to);
-                // A deleted front that reaches behind the end leaves nothing.
+                // Truncating below the log start offset leaves the log empty.
                 self.durable = self.durable.min(self.log.log_end().0);
                 self.recovery_point = self.recovery_point.min(self.log.log_end().0);
             }
@@ -148,7 +148,7 @@ impl World {
                 self.log = open_on(&self.disk, self.config(), kind).unwrap();
             }
             Step::Kill => {
-                // The process is gone, what it wrote is in the page cache; opening makes it durable.
+                // The killed process's writes are in the page cache, and opening the log makes them durable.
                 let end = self.end();
                 let kind = OpenKind::AfterCrash(Checkpointed {
                     recovery_point: EndOffset(self.recovery_point),
@@ -236,19 +236,20 @@ fn run(steps: &[Step]) {
 
 const APPEND: Step = Step::Append { count: 1, size: 10 };
 
-/// Recovery called an empty segment durable whose name was not.
+/// Regression: recovery treated an empty segment as durable although its directory entry was not synced.
 #[test]
 fn a_segment_begun_before_a_kill_keeps_its_name() {
     run(&[APPEND, Step::Sync, Step::Roll, Step::Kill, APPEND, Step::Sync, Step::PowerCut]);
 }
 
-/// Recovery synced files but not the folder that they are new in.
+/// Regression: recovery synced new files but not their directory.
 #[test]
 fn a_log_begun_before_a_kill_keeps_its_name() {
     run(&[APPEND, Step::Kill, Step::PowerCut]);
 }
 
-/// Recovery cut a torn tail but did not sync the cut; with the next segment it was no tail any more.
+/// Regression: recovery truncated a torn tail without a sync. After a roll, the torn bytes could reappear in the middle
+/// of the log.
 #[test]
 fn a_torn_tail_that_was_cut_stays_cut() {
     for fates in 0..200 {

@@ -1,4 +1,4 @@
-//! How much damage takes out of service: the damaged batch, and nothing else.
+//! Damage makes only the damaged batch unavailable.
 
 use crate::common::*;
 use headwater_log::*;
@@ -37,7 +37,7 @@ fn damage(disk: &MemoryDisk, offset: i64, byte: u64, batch_bytes: u64) {
     file.write_at(&[&[found[0] ^ 4]], at).unwrap();
 }
 
-/// The offsets that cannot be read; every other one gives the batch that holds it.
+/// Returns the unreadable offsets. Asserts that every other offset returns its batch.
 fn unreadable(log: &Log) -> Vec<i64> {
     let limit = ReadLimit { max_bytes: 1 << 20, at_least_one: true, upper: log.log_end() };
     let mut unreadable = Vec::new();
@@ -54,14 +54,14 @@ fn unreadable(log: &Log) -> Vec<i64> {
     unreadable
 }
 
-/// Length, format, checksum and a record.
+/// Byte positions in a batch: length, magic, checksum and a record.
 const PLACES: [u64; 4] = [10, 16, 18, 90];
 
 #[test]
 fn a_damaged_batch_takes_only_itself_out_of_service() {
     for byte in PLACES {
         let (disk, mut known, batch_bytes) = filled();
-        // In the first segment, and in the one that is written on.
+        // Damage the first segment and the active segment.
         for offset in [3, BATCHES - 2] {
             damage(&disk, offset, byte, batch_bytes);
         }
@@ -91,7 +91,7 @@ fn a_start_after_a_crash_passes_damage() {
         damage(&disk, last - 1, byte, batch_bytes);
         damage(&disk, last, byte, batch_bytes);
         damage(&disk, last + 2, byte, batch_bytes);
-        // How much of it is walked.
+        // The recovery point determines how much of the log is scanned.
         for recovery_point in [BATCHES, last + 2, last, last - 1, 0] {
             let disk = disk.crash(|_| Fate::Kept);
             let known = Checkpointed { recovery_point: EndOffset(recovery_point), ..known };
@@ -122,7 +122,7 @@ fn a_log_whose_last_batch_is_damaged_takes_nothing() {
 
 #[test]
 fn a_durable_batch_with_a_wrong_base_offset_is_damaged() {
-    /// More than a flip of a low bit moves a batch, so that the batch still overlaps its true offsets.
+    /// Larger than the shift caused by a flipped low bit, so that the batch still overlaps its true offsets.
     const RECORDS: i64 = 5;
     let batch = records(RECORDS as usize, 40);
     let batch_bytes = batch.bytes().len() as u64;
@@ -215,7 +215,7 @@ fn retention_goes_on_and_names_the_damage_that_it_removes() {
     }
 }
 
-/// Consumers that begin at a time are not stopped by what nobody can read.
+/// An unreadable batch must not block consumers that seek to a timestamp.
 #[test]
 fn searches_by_time_pass_over_damage() {
     let (disk, mut log) = new_log(small());

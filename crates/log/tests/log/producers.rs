@@ -1,4 +1,4 @@
-//! Whatever happens to a log, its producers are what its batches say.
+//! After any sequence of operations, a log's producer state matches its batches.
 
 use crate::common::*;
 use headwater_log::*;
@@ -50,14 +50,14 @@ struct Event {
     spec: Spec,
 }
 
-/// A producer as its batches say.
+/// A producer's state, derived from its batches.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Known {
     epoch: i16,
     next_sequence: i32,
     coordinator_epoch: i32,
     open: Option<i64>,
-    /// Of the current epoch, oldest first.
+    /// The batches of the current epoch, oldest first.
     batches: Vec<Event2>,
 }
 
@@ -178,7 +178,7 @@ impl World {
         }
     }
 
-    /// Sends a batch of before once more.
+    /// Resends an earlier batch.
     fn repeat(&mut self, producer: usize, back: usize) {
         let known = self.known(producer);
         let Some(place) = known.batches.len().checked_sub(back + 1) else { return };

@@ -78,7 +78,7 @@ fn a_flipped_bit_beyond_the_recovery_point_cuts_and_below_it_is_damage() {
     let bytes = content(&disk, &file(active, "log"));
     let first = from_producer(1, 0, 0, 2).bytes().len();
     for bit in 0..first * 8 {
-        // The leader's epoch is under no checksum.
+        // The checksum does not cover the leader epoch.
         if (12 * 8..16 * 8).contains(&bit) {
             continue;
         }
@@ -87,7 +87,7 @@ fn a_flipped_bit_beyond_the_recovery_point_cuts_and_below_it_is_damage() {
         damaged[bit / 8] ^= 1 << (bit % 8);
         overwrite(&disk, &file(active, "log"), &damaged);
         let recovered = open_on(&disk, small(), synced_to(active));
-        // A larger base offset alone is a gap, as compaction leaves it: only the next batch tells.
+        // A larger base offset looks like a compaction gap. Only the next batch reveals the damage.
         if bit < 8 * 8 {
             let Ok(log) = recovered else { continue };
             assert!(log.log_end().0 != 90 || read_all(&log, Offset(0)).len() == all.len());
@@ -205,7 +205,7 @@ fn a_clean_stop_says_nothing_about_what_it_did_not_close() {
     append(&mut log, &records(1, 60)).unwrap();
     append(&mut log, &records(1, 60)).unwrap();
     drop(log);
-    // The length reached the disk, the last record did not; and nobody looked before the next stop.
+    // The file length reached the disk, but the last record did not. The log was not opened before the next shutdown.
     let path = file(0, "log");
     let mut bytes = content(&disk, &path);
     let last = bytes.len() - 40;
@@ -248,7 +248,7 @@ fn a_gap_between_segments_is_a_loss_but_where_compaction_leaves_gaps() {
     let (disk, log) = filled();
     let all = log.log_end();
     let first = file(0, "log");
-    // The last batch of the first segment is gone; what is left ends with a whole one.
+    // Remove the first segment's last batch, so that the file ends at a batch boundary.
     let bytes = content(&disk, &first);
     let last = [records(1, 60), from_producer(1, 0, 0, 2)]
         .map(|spec| spec.bytes().len())

@@ -1,4 +1,4 @@
-//! Letting go of old segments, and deleting records.
+//! Retention of old segments, and record deletion.
 
 use crate::common::*;
 use headwater_log::*;

@@ -1,4 +1,4 @@
-//! The scrubber finds what rots while nobody looks.
+//! The scrubber finds corruption in data that is not being read.
 
 use crate::common::*;
 use crate::compaction::{NOW, clean, close, compacted, map, put};
@@ -22,7 +22,7 @@ fn filled() -> (MemoryDisk, Log) {
     (disk, log)
 }
 
-/// Scrubs to the end. Gives the bytes that were checked, in how many steps, and what was found.
+/// Scrubs to the end. Returns the number of bytes checked, the number of steps, and any damage.
 fn scrub(log: &Log, budget_bytes: u64) -> (u64, usize, Option<std::sync::Arc<Damage>>) {
     let (mut bytes, mut steps) = (0, 0);
     let mut at = Some(ScrubCursor::START);
@@ -90,7 +90,7 @@ fn rot_in_a_closed_segment_is_found_though_it_was_verified_before() {
     assert_eq!(read.next, Offset(2));
     assert!(matches!(log.read(Offset(2), limit), Err(ReadError::Damaged(_))));
     assert_eq!(read_all(&log, Offset(3)), all[3 * size as usize..]);
-    // The rest is scrubbed too, and what is known is not told again.
+    // The rest is scrubbed too, and known damage is not reported again.
     assert_eq!(scrub(&log, 300).2, None);
     flip(&disk, &log_file(0), 5 * size + 80, 3);
     assert_eq!(scrub(&log, 300).2.unwrap().offset, Offset(5));
@@ -129,12 +129,12 @@ fn an_empty_log_has_nothing_to_scrub() {
     assert_eq!(scrub(&log, 100), (0, 1, None));
 }
 
-/// Whoever finds a range checked believes the index that leads into it.
+/// A reader trusts the index entries of a range that is marked as verified.
 #[test]
 fn an_index_that_leads_into_a_batch_is_found_before_anybody_follows_it() {
     let (disk, mut log) = filled();
     let known = log.close_clean().unwrap();
-    // The position of the second entry leads into a batch.
+    // Make the second entry point into the middle of a batch.
     flip(&disk, &folder().join("00000000000000000000.index"), 15, 3);
     let log = open_on(&disk, small(), OpenKind::AfterCleanStop(known)).unwrap();
     assert_eq!(scrub(&log, 500).2, None);
@@ -144,7 +144,7 @@ fn an_index_that_leads_into_a_batch_is_found_before_anybody_follows_it() {
     }
 }
 
-/// What the old one had at a position is in the middle of a batch of the new one.
+/// A batch boundary in the old segment may be in the middle of a batch in the new one.
 #[test]
 fn a_segment_that_was_compacted_meanwhile_is_checked_from_its_front() {
     let (disk, mut log) = new_log(compacted());

@@ -1,5 +1,5 @@
-//! What is served is what was written, whatever the files hold; and what stands in front of damage and
-//! behind it is served.
+//! The log serves only data that was written, regardless of the files' contents. It still serves the batches before and
+//! after damage.
 
 use crate::common::*;
 use headwater_log::*;
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 struct Written {
     base: i64,
     last: i64,
-    /// The base of its segment, and where it stands there.
+    /// The base offset of its segment, followed by its position in that segment.
     segment: i64,
     position: usize,
     bytes: Vec<u8>,
@@ -81,8 +81,8 @@ impl Subject {
         self.batches.partition_point(|batch| batch.last < offset)
     }
 
-    /// Reads from every offset. Whatever is given must be what was written, and all must be given but
-    /// what is within `damaged` offsets. Says at how many offsets nothing was.
+    /// Reads from every offset. Each read must return the written data, and only offsets in `damaged` may fail. Returns
+    /// the number of failed reads.
     fn check(&self, log: &Log, damaged: std::ops::Range<i64>, max_bytes: usize) -> usize {
         let mut refused = 0;
         for from in 0..self.end() {
@@ -119,7 +119,7 @@ fn config() -> LogConfig {
     LogConfig { segment_bytes: 3000, index_interval_bytes: 300, ..small() }
 }
 
-/// What a disk writes at once.
+/// The unit in which a disk writes.
 const SECTOR_BYTES: usize = 512;
 
 #[derive(Clone, Debug)]
@@ -140,12 +140,12 @@ enum Way {
     },
     Empty,
     Remove,
-    /// With the next segment's file.
+    /// Swaps the file with the next segment's.
     Swap,
-    /// Holds what another one holds.
+    /// Replaces the contents with the next segment's.
     CopyOfNext,
-    /// Sectors are where others belong. Were it any bytes, they could be the CRC of a batch and all
-    /// that it covers, at the place of another batch's of the same size: that is not met.
+    /// Sectors are written to the wrong position. Only whole sectors move, because an arbitrary range could copy a
+    /// batch's CRC and all that it covers onto a batch of the same size, which is undetectable.
     Misdirected {
         from: usize,
         to: usize,
@@ -169,7 +169,7 @@ fn way() -> impl Strategy<Value = Way> {
     ]
 }
 
-/// Damages a segment's log file. Gives the position in front of which it is as it was.
+/// Damages a segment's log file. Returns the position before which the file is unchanged.
 fn damage(disk: &MemoryDisk, segment: i64, next: i64, way: &Way) -> usize {
     let path = log_file(segment);
     let before = content(disk, &path);
@@ -245,9 +245,9 @@ proptest! {
         if !before_open {
             position = damage(&disk, segment, next, &way);
         }
-        // The first segment cannot be told from one that was deleted.
+        // A missing first segment looks like one that was deleted on purpose.
         let is_gone = matches!(way, Way::Remove) && index == 0 && before_open;
-        // The first batch of the segment that is not all as it was.
+        // Find the segment's first changed batch.
         let whole = |batch: &&Written| {
             batch.segment != segment || batch.position + batch.bytes.len() > position
         };
@@ -261,7 +261,7 @@ proptest! {
             _ => sound..next,
         };
         let refused = subject.check(&log, damaged.clone(), max_bytes);
-        // What is added to a closed file hides nothing.
+        // Bytes appended to a closed segment hide no records.
         let is_added = matches!(way, Way::Append { .. });
         prop_assert_eq!(refused > 0, sound < next && !is_added || is_gone);
         let found = log.damage();
@@ -273,9 +273,9 @@ proptest! {
             prop_assert!(append(&mut log, &records(1, 1)).is_err(), "nothing sound follows");
             return Ok(());
         }
-        // The tail is sound: the log goes on.
+        // The tail is intact, so the log accepts appends.
         prop_assert_eq!(append_one(&mut log), end);
-        // Stopped and started, whatever was found before is found again.
+        // After a restart, the log finds the same damage again.
         let known = log.close_clean().unwrap();
         prop_assert_eq!(known.recovery_point, EndOffset(end + 1));
         drop(log);
@@ -291,7 +291,7 @@ proptest! {
     }
 }
 
-/// One bit, anywhere in any log file: the batch that holds it is not served, and all others are.
+/// After a bit flips anywhere in any log file, the log serves every batch except the affected one.
 #[test]
 fn a_flipped_bit_anywhere_is_met() {
     let subject = subject(config(), 120);
@@ -299,7 +299,7 @@ fn a_flipped_bit_anywhere_is_met() {
     let bits: usize = subject.batches.iter().map(|batch| batch.bytes.len() * 8).sum();
     let mut done = 0;
     while done < wanted {
-        // A step that shares no factor with the number of bits comes by all of them.
+        // A step that is coprime with the number of bits visits all of them.
         let bit = done * (bits / wanted * 2 + 7919) % bits;
         done += 1;
         let (mut left, mut index) = (bit / 8, 0);
@@ -321,8 +321,8 @@ fn a_flipped_bit_anywhere_is_met() {
         let log = open_on(&disk, config(), kind).unwrap();
         let limit = ReadLimit { max_bytes: 1, at_least_one: true, upper: log.log_end() };
         let read = log.read(Offset(hit.last), limit);
-        // After a crash the epochs of the segment written last are what its batches say: one that
-        // goes up at its end, where nothing goes down behind it, is not met.
+        // After a crash, the last segment's epochs are taken from its batches. So a raised epoch at its end is not
+        // detected, because no lower epoch follows.
         let is_last = hit.segment == *subject.segments().last().unwrap();
         if is_last && (12..16).contains(&left) && done % 2 == 1 && read.is_ok() {
             assert_eq!(log.damage(), None);
@@ -333,7 +333,7 @@ fn a_flipped_bit_anywhere_is_met() {
             "byte {left} of {}: {read:?}",
             hit.base
         );
-        // What was met at the start may lie behind it.
+        // Damage found at startup may lie after this batch's base offset.
         let read = log.read(Offset(hit.base), limit);
         assert!(matches!(read, Err(ReadError::Damaged(_))), "byte {left}: {read:?}");
         let damage = log.damage().unwrap();
@@ -351,13 +351,13 @@ fn a_flipped_bit_anywhere_is_met() {
     }
 }
 
-/// More than one chunk of 1 MiB a segment: each is checked by itself, and what is sound in one of
-/// them is served though another one is not.
+/// A segment has several chunks of 1 MiB. Each is verified separately, so intact data is served even if another chunk
+/// is damaged.
 #[test]
 fn chunks_are_checked_one_by_one() {
     let config = LogConfig { segment_bytes: 5 << 20, index_interval_bytes: 4096, ..small() };
     let (disk, mut log) = new_log(config.clone());
-    // One of them spans a whole chunk.
+    // One batch spans a whole chunk.
     let sizes = [300_000, 1_000_000, 5_000, 2_500_000, 700_000];
     let config = LogConfig { max_message_bytes: 4 << 20, ..config };
     log.set_config(std::sync::Arc::new(config.clone()));
@@ -396,14 +396,13 @@ fn chunks_are_checked_one_by_one() {
     }
 }
 
-/// An index whose entries lead into the middle of batches, where something that looks like a batch
-/// lies: it is made anew.
+/// An index is rebuilt if an entry points into the middle of a batch, even if the bytes there look like a batch.
 #[test]
 fn an_index_that_leads_into_a_batch_is_made_anew() {
     let config = LogConfig { segment_bytes: 1 << 20, ..config() };
     let (disk, mut log) = new_log(config.clone());
     append(&mut log, &records(1, 30)).unwrap();
-    // A record that holds a batch with the right CRC, and offsets that fit.
+    // A record whose value is a batch with a valid CRC and plausible offsets.
     let inner = records(1, 50).placed(1, 0);
     let mut builder = headwater_protocol::records::BatchBuilder::new(Default::default());
     for _ in 0..2 {
@@ -448,7 +447,7 @@ fn an_index_that_leads_into_a_batch_is_made_anew() {
     }
 }
 
-/// Where every batch has an index entry, the index leads right to the first batch that is too much.
+/// If every batch has an index entry, the index points exactly at the first batch that exceeds the limit.
 #[test]
 fn a_read_takes_what_fits_however_dense_the_index() {
     let config = LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 1, ..small() };
@@ -490,8 +489,8 @@ fn a_reader_of_single_batches_does_not_search_the_index() {
     assert_eq!(disk.operations() - before, 5, "three opens, its own header and the next one");
 }
 
-/// While a segment is written, a wrong index in memory is replaced in memory; on disk it stays as it
-/// was, and must not be believed once the segment is closed.
+/// The active segment's corrupt index is rebuilt only in memory. The file stays corrupt, and must not be trusted once
+/// the segment is closed.
 #[test]
 fn an_index_that_was_wrong_in_memory_is_not_believed_on_disk() {
     let config = LogConfig { segment_bytes: 4_000, index_interval_bytes: 100, ..small() };
@@ -502,7 +501,7 @@ fn an_index_that_was_wrong_in_memory_is_not_believed_on_disk() {
     let known = log.close_clean().unwrap();
     let path = folder().join("00000000000000000000.index");
     let mut index = content(&disk, &path);
-    // The position of the second entry leads into a batch.
+    // Make the second entry point into the middle of a batch.
     index[15] ^= 8;
     overwrite(&disk, &path, &index);
     let mut log = open_on(&disk, config, OpenKind::AfterCleanStop(known)).unwrap();

@@ -1,4 +1,4 @@
-//! Closed segments for an upload, and a start at a producer snapshot.
+//! Reading closed segments for an upload, and starting a log from a producer snapshot.
 
 use crate::common::*;
 use headwater_log::*;

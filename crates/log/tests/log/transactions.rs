@@ -80,7 +80,7 @@ fn no_damage_to_an_index_of_aborted_transactions_changes_an_answer() {
     let config = LogConfig { segment_bytes: 700, index_interval_bytes: 1, ..small() };
     let (disk, mut log) = new_log(config.clone());
     for sequence in 0..4 {
-        // The two overlap, also at the ends of segments.
+        // The two producers' transactions overlap, also across segment boundaries.
         for producer in [1, 2] {
             append(&mut log, &transactional(producer, 0, sequence, 1)).unwrap();
         }

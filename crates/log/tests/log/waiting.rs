@@ -1,4 +1,4 @@
-//! Who waits for whose syncs.
+//! Tests which operations block on another operation's syncs.
 
 use crate::common::*;
 use headwater_log::*;
@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-/// Longer than a test takes: whoever waits for so long is in the way of what it waits for.
+/// Longer than a test takes, so a wait of this length means a deadlock.
 const IN_VAIN: Duration = Duration::from_secs(10);
 
-/// A disk whose next sync of a folder tells that it has begun, and ends when it is told to.
+/// A disk whose next directory sync signals its start, and then blocks until the test releases it.
 struct SlowDisk {
     disk: MemoryDisk,
     next: Mutex<Option<(Sender<()>, Receiver<()>)>>,
@@ -30,7 +30,7 @@ impl SlowDisk {
         Self { disk: memory_disk(), next: Mutex::default() }
     }
 
-    /// What the next sync of a folder tells, and what it waits for.
+    /// Makes the next directory sync block. Returns the receiver of its start signal and the sender that releases it.
     fn slow_down(&self) -> (Receiver<()>, Sender<()>) {
         let (begun, told) = channel();
         let (end, ended) = channel();
@@ -90,14 +90,14 @@ fn open_folder(disk: &Arc<SlowDisk>) -> LogFolder {
     LogFolder::open(disk, Path::new("/data"), options).unwrap()
 }
 
-/// Runs `slow`, and in the middle of its sync of a folder `meanwhile`.
+/// Runs `slow`, and runs `meanwhile` while `slow` is blocked in a directory sync.
 fn during(disk: &SlowDisk, slow: impl FnOnce() + Send, meanwhile: impl FnOnce()) {
     let (begun, end) = disk.slow_down();
     thread::scope(|scope| {
         let slow = scope.spawn(slow);
         begun.recv_timeout(IN_VAIN).expect("a folder is synced");
         meanwhile();
-        // Where it waits no more it has failed.
+        // If the sync no longer waits, it has failed, and the join reports that.
         let _ = end.send(());
         slow.join().expect("nobody waited for it");
     });

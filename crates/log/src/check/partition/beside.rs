@@ -1,4 +1,4 @@
-//! Epochs and producer snapshots against the batches.
+//! Checks the leader epoch checkpoint and the producer snapshots against the batches.
 
 use super::Check;
 use crate::check::finding::{Finding, Meaning};
@@ -31,8 +31,8 @@ impl Check<'_> {
 
     pub(super) fn compare_epoch(&mut self, head: &Head) {
         let Some(epochs) = self.epochs.as_ref().filter(|_| head.epoch >= 0) else { return };
-        // The file begins at the log's start. A deletion of records leaves those before it in the
-        // first segment.
+        // The epoch checkpoint begins at the log start offset, but DeleteRecords leaves earlier records in the first
+        // segment.
         let start = self.around.log_start.0;
         if head.last < start {
             return;
@@ -73,7 +73,7 @@ impl Check<'_> {
             }
         }
         let base = self.inventory.logs.keys().next().copied().unwrap_or(0);
-        // What was before the log's first batch is told by a snapshot alone.
+        // Only a snapshot has the producer state from before the log's first batch.
         let first = self.snapshots_left.range(..=base).next_back().map(|(at, _)| *at);
         if let Some(lines) = first.and_then(|at| self.snapshots_left.get(&at)) {
             self.shadow = Shadow::new(lines, 4096);
@@ -92,7 +92,8 @@ impl Check<'_> {
         while let Some(entry) = self.snapshots_left.first_entry().filter(|one| *one.key() <= up_to)
         {
             let (at, lines) = entry.remove_entry();
-            // After a move to another folder, the first snapshot lacks the producers whose records were deleted before.
+            // After a move to another log directory, the first snapshot lacks the producers whose records were deleted
+            // earlier.
             let from = self.inventory.logs.keys().next().copied().unwrap_or(0);
             let wrong =
                 lines.iter().find(|line| self.unbroken && !self.shadow.agrees_with(line, from, at));
@@ -116,7 +117,7 @@ impl Check<'_> {
         let end = self.report.end.0;
         self.compare_snapshots(end);
         for at in std::mem::take(&mut self.snapshots_left).into_keys() {
-            // One that a broker has just written is newer than our look at the segment.
+            // A running broker may have written this snapshot after we read the segment.
             if self.around.clean_stop || self.was_durable(end) {
                 let path = file_path(&self.folder, at, FileKind::Snapshot);
                 let problem = format!("it is of offset {at}, the log ends at {end}");

@@ -1,4 +1,4 @@
-//! What a partition's folder holds besides segments, by name.
+//! Lists and classifies the files in a partition directory.
 
 use super::{Check, DAMAGED};
 use crate::check::finding::{Finding, Meaning};
@@ -10,7 +10,8 @@ use crate::log::{FileKind, FileName};
 impl Check<'_> {
     pub(super) fn take_inventory(&mut self) -> Result<(), DiskError> {
         let entries = match self.disk.list(&self.folder) {
-            // It was lost, unless no checkpoint promises records: then there is nothing to check.
+            // Treat a missing directory as empty. Its records are reported as lost if the checkpoint shows that it had
+            // any.
             Err(error) if error.is_not_found() && self.around.recovery_point.is_some() => {
                 Vec::new()
             }
@@ -29,7 +30,7 @@ impl Check<'_> {
                 FileName::Live { base, kind } => {
                     self.inventory.indexes.insert((base, kind));
                 }
-                // A broker keeps a deleted file for `file.delete.delay.ms`, also over a clean stop.
+                // A broker keeps a deleted file for `file.delete.delay.ms`, even across a clean shutdown.
                 FileName::Leftover if entry.name.ends_with(".deleted") => {}
                 FileName::Leftover => {
                     let problem = "a file that was being written is left";
@@ -67,7 +68,7 @@ impl Check<'_> {
         match read_whole(self.disk, &path, 64 * 1024)?.as_deref().map(parse_partition_metadata) {
             Some(Ok(id)) => self.report.topic_id = Some(id),
             Some(Err(problem)) => self.find(Finding::of(path, Meaning::Damaged, problem)),
-            // The first thing that is written into a folder.
+            // This file is written first, so it may be missing only while there are no segments.
             None if self.inventory.logs.is_empty() => {}
             None => self.find(Finding::of(path, Meaning::Rebuildable, "it is missing")),
         }

@@ -7,7 +7,7 @@ use crate::log::parts::file_path;
 use headwater_types::EndOffset;
 
 impl Check<'_> {
-    /// Looks for a loss in front of a segment. The batches before it end at `expected`.
+    /// Checks for lost records before the segment at `base`. The preceding batches end at `expected`.
     pub(super) fn check_nothing_is_missing(&mut self, base: i64, expected: i64) {
         let Some(coverage) = &self.inventory.coverage else { return };
         let before = self.inventory.logs.range(..base).next_back();
@@ -17,7 +17,7 @@ impl Check<'_> {
             // A running broker has removed that segment since the listing.
             Some(None) => return,
             Some(Some((length, edits))) => {
-                // Its broken end is a finding already.
+                // The previous segment's damaged tail is already reported.
                 if edits.last().is_some_and(|edit| edit.head.is_none() && edit.end == *length) {
                     return;
                 }
@@ -25,7 +25,7 @@ impl Check<'_> {
             }
         };
         let first = gap.start.max(self.around.log_start.0);
-        // The journal may still hold newer records, and a compacted segment may wait for its name.
+        // The journal may still hold newer records, and a compacted segment may not be renamed from `.swap` yet.
         if first >= base || !self.was_durable(first) || self.inventory.has_swap {
             return;
         }

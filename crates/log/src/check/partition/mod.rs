@@ -1,4 +1,4 @@
-//! One partition's folder: segments, and everything beside them.
+//! Checks a partition directory: its segments and all their auxiliary files.
 
 mod beside;
 mod inventory;
@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-/// Ends the name of what a repair keeps: `….log.damaged-4096`.
+/// The suffix of the files in which a repair keeps damaged bytes: `….log.damaged-4096`.
 pub(super) const DAMAGED: &str = ".damaged-";
 
 /// How to check.
@@ -28,50 +28,50 @@ pub struct CheckOptions {
     pub deep: bool,
 }
 
-/// The findings in a partition's folder.
+/// The result of checking a partition directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionReport {
-    /// The folder.
+    /// The partition directory.
     pub folder: PathBuf,
-    /// The topic and the partition, where the folder's name says them.
+    /// The topic and partition, if the directory's name can be parsed.
     pub partition: Option<(String, PartitionIndex)>,
-    /// The topic's id, where the folder says one.
+    /// The topic id, if the directory records one.
     pub topic_id: Option<TopicId>,
-    /// Segments.
+    /// The number of segments.
     pub segments: usize,
-    /// Whole batches.
+    /// The number of intact batches.
     pub batches: u64,
-    /// Records, where they were decoded.
+    /// The number of records, if they were decoded.
     pub records: Option<u64>,
     /// Bytes of all segments.
     pub bytes: u64,
-    /// First offset that is there.
+    /// The first offset present.
     pub first: Offset,
-    /// End of the last whole batch.
+    /// The end offset of the last intact batch.
     pub end: EndOffset,
     /// Leader epoch of the last batch, where it has one.
     pub epoch: Option<LeaderEpoch>,
     /// The largest producer id that the batches and snapshots name.
     pub last_producer: Option<ProducerId>,
-    /// Places where offsets were left out.
+    /// The number of offset gaps.
     pub gaps: u64,
-    /// What was found, in the order of files and positions.
+    /// The findings, sorted by file and position.
     pub findings: Vec<Finding>,
 }
 
 impl PartitionReport {
-    /// How bad the worst finding is.
+    /// The highest severity among the findings.
     pub fn severity(&self) -> Option<Severity> {
         self.findings.iter().map(Finding::severity).max()
     }
 }
 
-/// Something in a segment that a repair changes.
+/// A byte range of a segment that a repair changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Edit {
     pub position: u64,
     pub end: u64,
-    /// What the batch's header should say; `None`: the bytes are taken out.
+    /// The corrected batch header, or `None` to remove the bytes.
     pub head: Option<Head>,
 }
 
@@ -79,9 +79,9 @@ pub(super) struct Edit {
 #[derive(Debug)]
 pub(super) struct Examined {
     pub report: PartitionReport,
-    /// By base: length, and what is to be changed.
+    /// Each segment's length and edits, by base offset.
     pub segments: BTreeMap<i64, (u64, Vec<Edit>)>,
-    /// Offsets of the snapshots that are right.
+    /// The offsets of the valid snapshots.
     pub snapshots: BTreeSet<i64>,
     /// Producers as they are at the log's end.
     pub producers: Vec<ActiveProducer>,
@@ -89,15 +89,14 @@ pub(super) struct Examined {
     pub coverage: Option<Coverage>,
     /// The offsets that are lost in front of a segment, each range with its finding.
     pub missing: Vec<(Range<i64>, Finding)>,
-    /// The first offset that was left out.
+    /// The first offset of the first gap.
     first_gap: Option<Offset>,
 }
 
-/// Checks a partition's folder. `progress` is given the bytes that were gone through since the last
-/// call.
+/// Checks a partition directory. `progress` receives the bytes scanned since its last call.
 ///
 /// # Errors
-/// When the folder or a file in it cannot be read.
+/// The directory or a file in it cannot be read.
 pub fn check_partition(
     disk: &dyn Disk,
     folder: &Path,
@@ -108,10 +107,10 @@ pub fn check_partition(
     examine(disk, folder, around, options, progress).map(|examined| examined.report)
 }
 
-/// The first offset that a partition's folder lacks between two whole batches or segments.
+/// The first missing offset between two intact batches or segments of a partition directory.
 ///
 /// # Errors
-/// When the folder or a file in it cannot be read.
+/// The directory or a file in it cannot be read.
 pub fn find_first_gap(disk: &dyn Disk, folder: &Path) -> Result<Option<Offset>, DiskError> {
     Ok(examine(disk, folder, &Surroundings::default(), CheckOptions::default(), &mut |_| {})?
         .first_gap)
@@ -160,10 +159,10 @@ pub(super) fn examine(
 struct Inventory {
     logs: BTreeMap<i64, u64>,
     snapshots: BTreeSet<i64>,
-    /// Bases of the other files.
+    /// The base offset and kind of each index file.
     indexes: BTreeSet<(i64, FileKind)>,
     coverage: Option<Coverage>,
-    /// A rewritten segment has not taken its place yet.
+    /// A rewritten segment has not been renamed from `.swap` yet.
     has_swap: bool,
 }
 
@@ -174,14 +173,14 @@ struct Check<'a> {
     options: CheckOptions,
     progress: &'a mut dyn FnMut(u64),
     inventory: Inventory,
-    /// One segment out of a folder.
+    /// Only a single segment is checked, without the rest of its directory.
     is_alone: bool,
     report: PartitionReport,
     edits: BTreeMap<i64, (u64, Vec<Edit>)>,
     shadow: Shadow,
-    /// Offsets from which on producers are known.
+    /// The offset from which the producer state is known.
     known_from: i64,
-    /// No offset was left out since `known_from`.
+    /// There is no offset gap since `known_from`.
     unbroken: bool,
     first_gap: Option<Offset>,
     missing: Vec<(Range<i64>, Finding)>,
@@ -311,13 +310,13 @@ impl<'a> Check<'a> {
         let path = file_path(&self.folder, base, FileKind::Log);
         let file = match self.disk.open(&path, OpenMode::Read) {
             Ok(file) => file,
-            // Retention was faster.
+            // Retention has deleted the segment since the listing.
             Err(error) if error.is_not_found() => return Ok((expected, epoch)),
             Err(error) => return Err(error),
         };
         self.report.segments += 1;
         self.report.bytes += length;
-        // Of the first segment nobody knows what was before.
+        // No gap can be detected before the first segment, because it has no predecessor.
         if (0..base).contains(&expected) {
             self.note_gap(expected);
         }
@@ -380,7 +379,7 @@ impl<'a> Check<'a> {
             }
         }
         (self.progress)(length.saturating_sub(reported));
-        // Where batches moved or are gone, indexes are made anew anyhow.
+        // Skip the index checks if the segment needs edits, because its indexes are then rebuilt anyway.
         if edits.is_empty() {
             let is_closed = next_base.is_some()
                 || self.around.clean_stop && self.around.recovery_point == Some(self.report.end);
@@ -400,8 +399,8 @@ impl<'a> Check<'a> {
         Ok((walker.expected(), walker.epoch()))
     }
 
-    /// The epoch of what follows a segment: of the next one's first batch, or, behind the last one of
-    /// a log that was stopped cleanly, the latest that was written down.
+    /// The leader epoch that follows a segment: that of the next segment's first batch. After the last segment of a
+    /// cleanly shut down log, it is the latest checkpointed epoch.
     fn next_epoch(&self, next_base: Option<i64>) -> Result<Option<i32>, DiskError> {
         let Some(base) = next_base else {
             let epochs = self.epochs.as_ref().filter(|_| self.around.clean_stop);
@@ -432,7 +431,7 @@ impl<'a> Check<'a> {
         let bytes = match self.options.deep || head.is_control() && head.producer >= 0 {
             true => {
                 let mut bytes = walker.read(found)?;
-                // As it will be after a repair.
+                // Patch the header as a repair would.
                 if !is_good {
                     let places = bytes.iter_mut().zip(header_bytes(head));
                     places.for_each(|(place, byte)| *place = byte);
@@ -484,7 +483,7 @@ fn edit(position: u64, end: u64, head: Option<Head>) -> Edit {
     Edit { position, end, head }
 }
 
-/// Whether a finding is about the offsets from one on.
+/// Whether a finding's offset range contains `offset`.
 fn covers(finding: &Finding, offset: i64) -> bool {
     finding
         .offsets

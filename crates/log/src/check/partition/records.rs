@@ -1,4 +1,4 @@
-//! The records of a batch, one by one.
+//! Decodes each record of a batch for a deep check.
 
 use crate::batch::{BatchLimits, DECOMPRESSED_BYTES_MAX, ReceivedBatches};
 use crate::log::parts::Head;

@@ -1,8 +1,8 @@
-//! Damage: bytes that are no longer what was written, though no program changed them.
+//! Injects corruption: bytes change although no program wrote to them.
 //!
-//! It strikes at once whatever holds the bytes: what is durable, what can be read, and the writes
-//! that are still pending. So it shows in every crash, a sync does not mend it, and a crash loses
-//! nothing more for it. A record ([`MemoryDisk::record`]) does not show it.
+//! Corruption hits all copies of the bytes at once: the durable state, the readable state and the pending writes. So it
+//! appears after every crash, a sync does not repair it, and it causes no extra loss in a crash. A trace
+//! ([`MemoryDisk::record`]) does not include it.
 
 use super::MemoryDisk;
 use super::effect::PendingEffect;
@@ -21,8 +21,7 @@ impl MemoryDisk {
         found
     }
 
-    /// Flips a bit of a file, counted from the lowest of its first byte. Whether there is such a
-    /// bit.
+    /// Flips a bit of a file, counted from the lowest bit of its first byte. Returns false if there is no such bit.
     pub fn flip_bit(&self, path: &Path, bit: u64) -> bool {
         let mut state = self.state.lock();
         let Some(Node::File(file)) = state.now.resolve(path) else { return false };
@@ -46,7 +45,7 @@ impl State {
         }
     }
 
-    /// Does to the disk what [`Misdirect`] says of a write.
+    /// Applies a misdirected write, see [`Misdirect`].
     pub(super) fn misdirect(
         &mut self,
         file: u64,
@@ -72,7 +71,7 @@ impl State {
         });
     }
 
-    /// Changes bytes of a file, as far as it goes, wherever they are. `change` gets their position.
+    /// Changes a byte range in all copies of a file, without extending it. `change` receives each byte's position.
     fn damage(&mut self, file: u64, range: Range<usize>, change: &dyn Fn(usize, &mut u8)) {
         self.now.alter(file, range.clone(), change);
         self.durable.alter(file, range.clone(), change);

@@ -1,76 +1,76 @@
-//! Changes that a crash may undo, and what becomes of them.
+//! Changes that a crash may undo, and their possible outcomes.
 
 use super::image::Node;
 use bytes::Bytes;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// What happens to a pending effect in a crash.
+/// The outcome of a pending effect in a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fate {
     /// It reached the disk.
     Kept,
-    /// It did not.
+    /// It did not reach the disk.
     Lost,
-    /// Of a write only this many bytes reached the disk (of other effects: nothing).
+    /// Only this many bytes of a write reached the disk. Other effects are lost.
     Cut(usize),
-    /// Of a write the file's new length reached the disk, and of the data only the sectors of 512
-    /// bytes whose bit is set, the lowest bit for the first one; the last bit stands for all that
-    /// follow. The others hold what was there before, or zeros. (Of other effects: nothing.)
+    /// A torn write: the file's new length reached the disk, but only the 512-byte sectors whose bits are set. The
+    /// lowest bit is the first sector, and the highest bit covers all remaining ones. The other sectors hold their old
+    /// content, or zeros. Effects other than writes are lost.
     Sectors(u64),
 }
 
 /// A change that a crash may undo.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum PendingEffect {
-    /// Bytes in a file.
+    /// A write to a file.
     Write {
         /// The file.
         file: u64,
-        /// Where.
+        /// The byte position.
         position: usize,
-        /// What.
+        /// The written bytes.
         bytes: Bytes,
     },
-    /// A file's length.
+    /// A change of a file's length.
     SetLength {
         /// The file.
         file: u64,
-        /// Its length then.
+        /// The new length.
         length: usize,
     },
-    /// A name for a new file or folder.
+    /// The creation of a file or directory.
     Link {
-        /// The name, as it was used.
+        /// The path that the caller used.
         path: PathBuf,
-        /// Where it stands.
+        /// The new directory entry.
         at: Entry,
-        /// What it names.
+        /// The created file or directory.
         node: Node,
     },
-    /// A new name for a file or folder.
+    /// The rename of a file or directory.
     Rename {
-        /// Name before.
+        /// The old path.
         from: PathBuf,
-        /// Name then.
+        /// The new path.
         to: PathBuf,
-        /// Where it stood.
+        /// The old directory entry.
         source: Entry,
-        /// Where it stands.
+        /// The new directory entry.
         target: Entry,
-        /// What is renamed.
+        /// The renamed file or directory.
         node: Node,
     },
-    /// A name taken away.
+    /// The removal of a directory entry.
     Unlink {
-        /// The name, as it was used.
+        /// The path that the caller used.
         path: PathBuf,
-        /// Where it stood.
+        /// The removed directory entry.
         at: Entry,
     },
 }
 
-/// A name in a folder, whatever the folder is called.
+/// A directory entry. It refers to its directory by id, so it survives a rename of that directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     pub(super) folder: u64,
@@ -86,7 +86,7 @@ impl PendingEffect {
         }
     }
 
-    /// The folders of which each one's sync makes it durable; one may come twice.
+    /// Syncing any one of these directories makes the effect durable. A directory may be listed twice.
     pub(super) fn folders(&self) -> impl Iterator<Item = u64> + use<> {
         let folders = match self {
             Self::Write { .. } | Self::SetLength { .. } => [None, None],

@@ -19,7 +19,7 @@ pub(super) struct MemoryFile {
 }
 
 impl MemoryFile {
-    /// A handle to a file of the disk whose state this is.
+    /// Opens a handle. `state` must be the locked state of `disk`.
     pub fn open(disk: &Arc<Mutex<State>>, state: &mut State, file: u64, path: &Path) -> Self {
         state.add_handle(file);
         Self { state: Arc::clone(disk), file, path: path.to_owned() }
@@ -77,7 +77,7 @@ impl DiskFile for MemoryFile {
 
     fn reserve(&self, length: u64) -> Result<(), DiskError> {
         let state = self.state.lock();
-        // It is no promise: what is reserved is not kept from others.
+        // This only checks for free space. Other files may still use that space.
         let missing = length.saturating_sub(state.length(self.file) as u64);
         match missing > state.room_bytes() {
             true => Err(DiskError::new("reserve", &self.path, io::ErrorKind::StorageFull)),

@@ -1,7 +1,6 @@
-//! What stands on a disk at one moment: a tree of names, and the files' contents.
+//! A disk's content at one moment: the directory tree and the files' bytes.
 //!
-//! Everything is shared until it is changed, so that a copy costs little: crash states are made by
-//! the million.
+//! All data is copy-on-write, so that clones are cheap. Tests create millions of crash states.
 
 use super::effect::{Entry, Fate, PendingEffect};
 use std::collections::BTreeMap;
@@ -9,33 +8,33 @@ use std::ops::Range;
 use std::path::{Component, Path};
 use std::sync::{Arc, OnceLock};
 
-/// What a name stands for.
+/// The target of a directory entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Node {
-    /// A folder, by its number.
+    /// A directory, by id.
     Folder(u64),
-    /// A file, by its number.
+    /// A file, by id.
     File(u64),
 }
 
-/// The folder above all, which is always there.
+/// The root directory, which always exists.
 pub(super) const ROOT: u64 = 0;
-/// What a disk writes as a whole or not at all.
+/// The unit that a disk writes atomically.
 pub(super) const SECTOR_BYTES: usize = 512;
 
 type Names = BTreeMap<Arc<str>, Node>;
 
-/// Names and contents.
+/// The directory tree and the file contents.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Image {
     folders: BTreeMap<u64, Arc<Names>>,
     files: BTreeMap<u64, Arc<Content>>,
-    /// The lengths of all files.
+    /// The total length of all files.
     used_bytes: u64,
 }
 
 impl Image {
-    /// What a path leads to.
+    /// The file or directory at a path.
     pub fn resolve(&self, path: &Path) -> Option<Node> {
         let mut at = Node::Folder(ROOT);
         for component in path.components() {
@@ -46,7 +45,7 @@ impl Image {
         Some(at)
     }
 
-    /// The folder that a path leads to.
+    /// The directory at a path.
     pub fn folder(&self, path: &Path) -> Option<u64> {
         match self.resolve(path)? {
             Node::Folder(folder) => Some(folder),
@@ -54,19 +53,19 @@ impl Image {
         }
     }
 
-    /// The place of a path's last name, in a folder that is there.
+    /// The directory entry for a path's last component, if the parent directory exists.
     pub fn entry(&self, path: &Path) -> Option<Entry> {
         let name = path.file_name()?.to_string_lossy();
         let folder = self.folder(path.parent()?)?;
         Some(Entry { folder, name: Arc::from(name) })
     }
 
-    /// What a name stands for.
+    /// The target of a directory entry.
     pub fn node(&self, at: &Entry) -> Option<Node> {
         self.folders.get(&at.folder)?.get(&at.name).copied()
     }
 
-    /// What a folder holds, in the order of names.
+    /// A directory's entries, sorted by name.
     pub fn children(&self, folder: u64) -> impl DoubleEndedIterator<Item = (&Arc<str>, Node)> {
         let names = self.folders.get(&folder).map(|names| names.iter());
         names.into_iter().flatten().map(|(name, node)| (name, *node))
@@ -80,21 +79,21 @@ impl Image {
         self.used_bytes
     }
 
-    /// Forgets what a file holds that nobody can reach any more.
+    /// Drops the content of an unreachable file.
     pub fn remove_file(&mut self, file: u64) {
         if let Some(content) = self.files.remove(&file) {
             self.used_bytes = self.used_bytes.saturating_sub(content.length as u64);
         }
     }
 
-    /// Forgets files and folders other than those `is_wanted` says.
+    /// Keeps only the files and directories that `is_wanted` accepts.
     pub fn retain(&mut self, is_wanted: impl Fn(Node) -> bool) {
         self.folders.retain(|folder, _| *folder == ROOT || is_wanted(Node::Folder(*folder)));
         self.files.retain(|file, _| is_wanted(Node::File(*file)));
         self.used_bytes = self.files.values().map(|content| content.length as u64).sum();
     }
 
-    /// Files and folders that are held, also those that no name leads to.
+    /// The number of stored files and directories, including unreachable ones.
     pub fn node_count(&self) -> usize {
         self.files.len() + self.folders.len()
     }
@@ -110,14 +109,14 @@ impl Image {
         Arc::make_mut(self.folders.entry(folder).or_default())
     }
 
-    /// Changes bytes of a file, as far as it goes; `change` gets their position.
+    /// Changes a byte range of a file, without extending it. `change` receives each byte's position.
     pub fn alter(&mut self, file: u64, range: Range<usize>, change: &dyn Fn(usize, &mut u8)) {
         if let Some(content) = self.files.get_mut(&file) {
             Arc::make_mut(content).alter(range, change);
         }
     }
 
-    /// Applies an effect as a crash leaves it.
+    /// Applies an effect with the given crash outcome.
     pub fn apply(&mut self, effect: &PendingEffect, fate: Fate) {
         match (effect, fate) {
             (_, Fate::Lost) => {}
@@ -147,7 +146,7 @@ impl Image {
         }
     }
 
-    /// A number that differs where names or contents do.
+    /// A hash of all names and contents.
     pub fn fingerprint(&self) -> u64 {
         self.fingerprint_of(ROOT)
     }
@@ -167,11 +166,11 @@ impl Image {
 
 const CHUNK_BYTES: usize = 4096;
 
-/// The bytes of a file. Behind its length every chunk holds zeros.
+/// The bytes of a file. All chunk bytes beyond its length are zero.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Content {
     length: usize,
-    /// `None` for one of zeros.
+    /// `None` is a chunk of zeros.
     chunks: Vec<Option<Arc<Chunk>>>,
 }
 
@@ -183,7 +182,7 @@ struct Chunk {
 
 impl Clone for Chunk {
     fn clone(&self) -> Self {
-        // It is cloned to be changed.
+        // Reset the hash, because a chunk is cloned only to be changed.
         Self { bytes: self.bytes, hash: OnceLock::new() }
     }
 }
@@ -193,7 +192,7 @@ impl Content {
         self.length
     }
 
-    /// Reads what is there from a position on; returns how much.
+    /// Reads from a position, and returns the number of bytes read.
     pub fn read(&self, into: &mut [u8], position: usize) -> usize {
         let wanted = into.len().min(self.length.saturating_sub(position));
         let mut done = 0;
@@ -217,7 +216,7 @@ impl Content {
         self.overwrite(position, bytes);
     }
 
-    /// The length as a whole, of the data only sectors whose bit is set.
+    /// Extends the file as for the whole write, but writes only the sectors whose bits are set in `kept`.
     fn write_sectors(&mut self, position: usize, bytes: &[u8], kept: u64) {
         self.extend(position.saturating_add(bytes.len()));
         let mut at = position;
@@ -295,7 +294,7 @@ impl Content {
             let size = left.min(CHUNK_BYTES);
             left -= size;
             let of_chunk = chunk.as_ref().map_or(0, |chunk| {
-                // Zeros at the end mean the same whether they are there or not.
+                // Ignore trailing zeros, so that the hash does not depend on whether they are stored.
                 *chunk.hash.get_or_init(|| hash(trim(&chunk.bytes)))
             });
             mixed = mix(mixed, of_chunk);

@@ -1,9 +1,8 @@
-//! A disk in memory that keeps what is durable apart from what is not.
+//! An in-memory disk that tracks which changes are durable.
 //!
-//! Every change is an effect that stays pending until its file (or, for names, its folder) is
-//! synced. [`MemoryDisk::crash`] makes the disk that a machine would find after losing power, with
-//! a choice for each pending effect; a [`Trace`] gives the same for every moment of a run. Any
-//! operation can be made to fail by its ordinal.
+//! Every change is an effect that stays pending until its file is synced, or its directory for a change of name.
+//! [`MemoryDisk::crash`] returns the disk after a power loss, with an outcome chosen for each pending effect. A
+//! [`Trace`] does the same for every moment of a run. Any operation can be made to fail by its ordinal.
 
 mod damage;
 mod effect;
@@ -48,7 +47,8 @@ impl MemoryDisk {
         change(&mut self.state.lock().failures);
     }
 
-    /// Lets one sync cover a whole log folder, as Linux can. A new disk cannot, because such syncs would hide missing ones.
+    /// Lets one sync cover a whole log directory, as Linux can. This is off by default, because such syncs would hide
+    /// missing ones.
     pub fn allow_file_system_syncs(&self) {
         self.state.lock().syncs_file_system = true;
     }
@@ -58,7 +58,7 @@ impl MemoryDisk {
         self.state.lock().operations
     }
 
-    /// Syncs of files and folders seen so far.
+    /// The number of file and directory syncs so far.
     pub fn syncs(&self) -> u64 {
         self.state.lock().syncs
     }
@@ -68,13 +68,13 @@ impl MemoryDisk {
         self.state.lock().open_files().count()
     }
 
-    /// Writes seen so far, other than planned to fail.
+    /// The number of writes so far, excluding those planned to fail.
     pub fn writes(&self) -> u64 {
         self.state.lock().writes
     }
 
-    /// What a crash now may undo; while nothing is recorded, without what is of files and folders
-    /// that can no longer be found, whatever it keeps.
+    /// The effects that a crash now may undo. Unless a trace is being recorded, this omits effects on files and
+    /// directories that are unreachable after any crash.
     pub fn pending(&self) -> Vec<PendingEffect> {
         self.state.lock().pending.to_vec()
     }
@@ -93,16 +93,15 @@ impl MemoryDisk {
         MemoryDisk::holding(image, state.next_id)
     }
 
-    /// The disk as the next process on the same machine finds it when this one was killed: all that
-    /// was written is there, and what was not synced still is not. Submitted tasks, locks, planned
-    /// failures (also the capacity), counts and the record are gone; whoever still holds this disk,
-    /// a file or a lock of it no longer reaches the one that is given.
+    /// The disk that the next process sees after this process is killed. All writes are visible, but unsynced ones stay
+    /// unsynced. Submitted tasks, locks, planned failures (including the capacity), counters and the trace are dropped.
+    /// Old handles to this disk, its files or its locks do not affect the returned disk.
     #[must_use]
     pub fn kill(&self) -> MemoryDisk {
         let mut state = self.state.lock();
         let left = state.without_process();
         let never_run = std::mem::take(&mut state.submitted);
-        // Their files lock the disk when they are closed.
+        // Unlock before dropping the tasks, because closing their files locks the disk.
         drop(state);
         drop(never_run);
         MemoryDisk { state: Arc::new(Mutex::new(left)) }
@@ -113,14 +112,14 @@ impl MemoryDisk {
         self.state.lock().lost_power
     }
 
-    /// Takes the oldest submitted task and its token: whoever takes it decides when it runs (with
-    /// [`Disk::run`]), and hands on how it ended. Tasks come in the order in which they were
-    /// submitted, but several may be taken before the first of them runs, as several threads would.
+    /// Takes the oldest submitted task and its token. The caller decides when to run it (with [`Disk::run`]), and
+    /// delivers its completion. Tasks come in submission order, but the caller may take several before running the
+    /// first, as several threads would.
     pub fn take_submitted(&self) -> Option<(u64, DiskTask)> {
         self.state.lock().submitted.pop_front()
     }
 
-    /// Runs the oldest submitted task, and gives its end.
+    /// Runs the oldest submitted task, and returns its completion.
     pub fn run_submitted(&self) -> Option<Completion> {
         let (token, task) = self.take_submitted()?;
         let result = self.run(&task);

@@ -1,21 +1,21 @@
-//! The changes that a crash may undo, found by what would make them durable.
+//! The changes that a crash may undo, indexed by the sync that would make them durable.
 //!
-//! A file that the journal vouches for is synced seldom, and much lies pending meanwhile: a sync
-//! must not look at what is not its own.
+//! A file that the journal covers is rarely synced, so many effects pile up. A sync must therefore not scan the effects
+//! on other files.
 
 use super::effect::PendingEffect;
 use super::image::Node;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Pending effects; each has a number, which tells the order in which they happened.
+/// Pending effects, numbered in the order in which they happened.
 #[derive(Clone, Debug, Default)]
 pub(super) struct PendingEffects {
     next: u64,
-    /// What a sync of a file settles, in order.
+    /// The effects that a file sync makes durable, by file and in order.
     of_files: BTreeMap<u64, Vec<(u64, PendingEffect)>>,
-    /// What a sync of a folder settles.
+    /// The effects that a directory sync makes durable.
     of_names: BTreeMap<u64, PendingEffect>,
-    /// By folder what is in `of_names`. A rename may be of two folders.
+    /// An index of `of_names` by directory. A rename may belong to two directories.
     of_folders: BTreeMap<u64, BTreeSet<u64>>,
 }
 
@@ -34,12 +34,12 @@ impl PendingEffects {
         }
     }
 
-    /// Takes out what a sync of a file settles, in order.
+    /// Removes and returns the effects that a sync of `file` makes durable, in order.
     pub fn take_of_file(&mut self, file: u64) -> impl Iterator<Item = PendingEffect> + use<> {
         self.of_files.remove(&file).into_iter().flatten().map(|(_, effect)| effect)
     }
 
-    /// Takes out what a sync of a folder settles, in order.
+    /// Removes and returns the effects that a sync of `folder` makes durable, in order.
     pub fn take_of_folder(&mut self, folder: u64) -> Vec<PendingEffect> {
         let numbers = self.of_folders.remove(&folder).unwrap_or_default();
         numbers.into_iter().filter_map(|number| self.take_name(number)).collect()
@@ -58,7 +58,7 @@ impl PendingEffects {
         Some(effect)
     }
 
-    /// What concerns the content of a file, in order.
+    /// The effects on a file's content, in order.
     pub fn of_file_mut(&mut self, file: u64) -> impl Iterator<Item = &mut PendingEffect> {
         self.of_files.get_mut(&file).into_iter().flatten().map(|(_, effect)| effect)
     }
@@ -72,7 +72,7 @@ impl PendingEffects {
         self.of_names.len()
     }
 
-    /// Forgets what is of files and folders other than those `is_wanted` says.
+    /// Keeps only the effects on files and directories that `is_wanted` accepts.
     pub fn retain(&mut self, is_wanted: impl Fn(Node) -> bool) {
         self.of_files.retain(|file, _| is_wanted(Node::File(*file)));
         let concerns =

@@ -1,13 +1,13 @@
-//! What is to go wrong on a disk in memory.
+//! Fault injection for the in-memory disk.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::path::PathBuf;
 
-/// What kind of operation an ordinal stands for.
+/// The kinds of disk operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum OperationKind {
-    /// Opening or creating a file, listing or creating a folder.
+    /// Opening or creating a file, or listing or creating a directory.
     Open,
     /// Reading.
     Read,
@@ -15,13 +15,13 @@ pub enum OperationKind {
     Write,
     /// Syncing a file.
     Sync,
-    /// Syncing a folder.
+    /// Syncing a directory.
     SyncFolder,
     /// Renaming.
     Rename,
     /// Removing.
     Remove,
-    /// Cutting or extending.
+    /// Truncating or extending.
     SetLength,
 }
 
@@ -30,35 +30,32 @@ pub enum OperationKind {
 pub struct FailurePlan {
     /// By ordinal, counted over all operations from 0.
     pub by_ordinal: BTreeMap<u64, io::ErrorKind>,
-    /// Every operation of a kind, until taken out again.
+    /// Fails every operation of a kind, until the entry is removed.
     pub by_kind: BTreeMap<OperationKind, io::ErrorKind>,
-    /// The sync, of a file or a folder, with this number, counted from 0. What it should have made
-    /// durable never is, though it can still be read: so does a page cache that calls pages clean
-    /// after it could not write them.
+    /// Fails the file or directory sync with this number, counted from 0. Its data stays readable but never becomes
+    /// durable, as with a page cache that marks pages clean after a failed write-back.
     pub sync_lost: Option<u64>,
     /// Every operation from this ordinal on: the machine has lost power, though the program has not
     /// noticed.
     pub all_from: Option<u64>,
-    /// Bytes that files may hold in all. A write that would make a file longer than there is room
-    /// for fails with "storage full", having written what fits; so does a reservation, and where
-    /// there is no room at all creating a file or folder. Overwriting, renaming, cutting and
-    /// removing go on.
+    /// The total capacity for file contents. A write that would exceed it writes what fits and fails with "storage
+    /// full". A reservation beyond it fails too, and so does creating a file or directory when no space is left.
+    /// Overwriting, renaming, truncating and removing still work.
     pub capacity_bytes: Option<u64>,
-    /// A write that lands elsewhere, and is said to have gone well.
+    /// A write that lands in the wrong place but reports success.
     pub misdirect: Option<Misdirect>,
 }
 
-/// A write that lands elsewhere. Where it should have gone the file has its new length, but what
-/// was there before, or zeros; where it went it replaces what was there, and makes no file longer.
+/// A misdirected write. The intended file gets its new length, but keeps its old content or zeros. At the wrong
+/// location the write overwrites existing bytes, and never extends the file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Misdirect {
     /// The write with this number, counted from 0: see [`MemoryDisk::writes`].
     ///
     /// [`MemoryDisk::writes`]: super::MemoryDisk::writes
     pub write: u64,
-    /// The file it goes to, `None` for the one that was meant. Where there is no such file nothing
-    /// is written.
+    /// The file that it hits; `None` for the intended file. If the file does not exist, nothing is written.
     pub file: Option<PathBuf>,
-    /// Where it lands in that file, in sectors of 512 bytes; behind its end nothing is written.
+    /// Its position in that file, in sectors of 512 bytes. Nothing is written beyond the file's end.
     pub sector: u64,
 }

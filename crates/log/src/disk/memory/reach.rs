@@ -1,20 +1,18 @@
-//! What nobody can reach any more, whatever a crash keeps, is forgotten.
+//! Garbage-collects the files and directories that are unreachable after any crash.
 //!
-//! A removed file leaves writes that no sync settles, and a folder that is gone leaves names that
-//! none settles either; a long run would gather them all. While a record is made nothing is
-//! forgotten: the record's own moments have it too.
+//! A removed file or directory leaves pending effects that no sync ever clears, so a long run would accumulate them.
+//! Nothing is collected while a trace is being recorded, because the trace's moments keep those effects too.
 
 use super::effect::{Entry, PendingEffect};
 use super::image::{Image, Node, ROOT};
 use super::state::State;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Names taken away before it is looked at all.
+/// The minimum number of removals between two collections.
 const NAMES_MIN: usize = 32;
 
 impl State {
-    /// Notes that a name was taken away; now and then, so that the cost is shared by many names,
-    /// what cannot be reached is forgotten.
+    /// Counts a removed name. Collects unreachable files and directories only occasionally, to amortise the cost.
     pub(super) fn name_taken_away(&mut self) {
         self.names_taken_away += 1;
         let held = self.now.node_count() + self.durable.node_count() + self.pending.name_count();

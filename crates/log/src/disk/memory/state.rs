@@ -1,4 +1,4 @@
-//! What a disk in memory is at one moment, and how operations change it.
+//! The state of an in-memory disk, and the operations on it.
 
 use super::effect::{Entry, Fate, PendingEffect};
 use super::image::{Content, Image, Node, ROOT};
@@ -16,23 +16,23 @@ pub(super) struct State {
     pub now: Image,
     pub durable: Image,
     pub pending: PendingEffects,
-    /// For the next file or folder.
+    /// The id of the next file or directory.
     pub next_id: u64,
     pub trace: Option<Trace>,
     pub operations: u64,
     pub syncs: u64,
     pub writes: u64,
-    /// Whether one sync can cover a whole log folder.
+    /// Whether one sync can cover a whole log directory.
     pub syncs_file_system: bool,
-    /// Whether an operation met [`FailurePlan::all_from`].
+    /// Whether an operation failed because of [`FailurePlan::all_from`].
     pub lost_power: bool,
     pub failures: FailurePlan,
     pub submitted: VecDeque<(u64, DiskTask)>,
     /// How many handles a file has.
     handles: BTreeMap<u64, usize>,
-    /// Since what nobody can reach was last looked for.
+    /// The number of names removed since the last garbage collection.
     pub names_taken_away: usize,
-    /// Files without a name that a handle keeps.
+    /// Unlinked files that are still open.
     nameless: BTreeSet<u64>,
     pub locks: BTreeSet<PathBuf>,
 }
@@ -66,7 +66,7 @@ impl State {
         Self { now: image.clone(), durable: image, next_id, ..Self::default() }
     }
 
-    /// Counts an operation; the error that is planned for it.
+    /// Counts an operation, and returns its planned failure, if any.
     pub fn count(
         &mut self,
         kind: OperationKind,
@@ -86,7 +86,7 @@ impl State {
         }
     }
 
-    /// Does what a crash may undo.
+    /// Applies an effect, and keeps it pending so that a crash may undo it.
     pub fn change(&mut self, effect: PendingEffect) {
         let nameless = match &effect {
             PendingEffect::Unlink { at, .. } => self.now.node(at),
@@ -131,7 +131,7 @@ impl State {
         self.handles.keys().copied()
     }
 
-    /// What is left without the process that used it.
+    /// The state that remains after the process is killed.
     pub fn without_process(&self) -> Self {
         let mut now = self.now.clone();
         self.nameless.iter().for_each(|file| now.remove_file(*file));
@@ -144,7 +144,7 @@ impl State {
         }
     }
 
-    /// What files may still grow by.
+    /// The free space.
     pub fn room_bytes(&self) -> u64 {
         let capacity = self.failures.capacity_bytes.unwrap_or(u64::MAX);
         capacity.saturating_sub(self.now.used_bytes())
@@ -179,7 +179,7 @@ impl State {
         id
     }
 
-    /// Counts a sync, and whether it is the one to be lost.
+    /// Counts a sync, and returns whether it is planned to fail.
     fn loses_sync(&mut self) -> bool {
         let number = self.syncs;
         self.syncs += 1;
@@ -212,7 +212,7 @@ impl State {
         Ok(())
     }
 
-    /// Syncs a folder and all below it. That counts as one sync.
+    /// Syncs a directory tree. That counts as one sync.
     pub fn sync_below(&mut self, folder: &Path) -> Result<(), DiskError> {
         let before = self.syncs;
         let mut left: Vec<Node> = self.now.resolve(folder).into_iter().collect();
@@ -229,7 +229,7 @@ impl State {
         Ok(())
     }
 
-    /// A name for something new.
+    /// Adds the directory entry for a new file or directory.
     pub fn link(&mut self, path: &Path, node: Node) -> Result<(), DiskError> {
         let Some(at) = self.now.entry(path) else {
             return Err(DiskError::new("create", path, io::ErrorKind::NotFound));
@@ -241,7 +241,7 @@ impl State {
         Ok(())
     }
 
-    /// Whether a rename may put something in the place of what is there.
+    /// Checks that a rename may replace the existing entry at `at` with `by`.
     pub fn check_replaces(&self, path: &Path, at: &Entry, by: Node) -> Result<(), DiskError> {
         let refusal = match (self.now.node(at), by) {
             (Some(there), by) if there == by => return Ok(()),
@@ -264,7 +264,7 @@ impl State {
         }
     }
 
-    /// Takes away a folder and all that is in it, from the bottom up.
+    /// Removes a directory tree from the bottom up.
     pub fn unlink_folder(&mut self, path: &Path) {
         let Some(folder) = self.now.folder(path) else { return };
         let children: Vec<_> = self

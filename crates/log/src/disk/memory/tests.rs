@@ -1,4 +1,4 @@
-//! What a crash, a kill and a full disk leave.
+//! Tests of the disk's state after a crash, after a kill, and when it is full.
 
 use super::*;
 
@@ -384,7 +384,7 @@ fn a_removed_file_takes_room_until_it_is_closed() {
     assert_eq!(usable(&left), 100, "the process closed it");
     drop(file);
     assert_eq!(usable(&disk), 100);
-    // Of a file that is replaced nothing is left either.
+    // Replacing a file frees its space too.
     for path in [&path, &other] {
         disk.open(path, OpenMode::Create).unwrap().write_at(&[&[2; 30]], 0).unwrap();
     }

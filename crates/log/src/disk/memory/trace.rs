@@ -1,5 +1,4 @@
-//! What one run did to a disk, step by step, so that a crash at any of its moments can be looked at
-//! without running it again.
+//! Records a run's disk operations, so that a test can examine a crash at any moment without repeating the run.
 
 use super::MemoryDisk;
 use super::effect::{Fate, PendingEffect};
@@ -15,9 +14,9 @@ pub enum TraceStep {
     Effect(PendingEffect),
     /// A file was synced.
     FileSynced(u64),
-    /// A folder was synced.
+    /// A directory was synced.
     FolderSynced(u64),
-    /// The program noted something: see [`MemoryDisk::mark`].
+    /// A marker that the program set, see [`MemoryDisk::mark`].
     Mark(u64),
 }
 
@@ -40,7 +39,7 @@ impl Trace {
         }
     }
 
-    /// What happened, in order.
+    /// The steps, in order.
     pub fn steps(&self) -> &[TraceStep] {
         &self.steps
     }
@@ -50,7 +49,7 @@ impl Trace {
         Moment {
             durable: self.durable.clone(),
             pending: self.pending.clone(),
-            // A number that the run itself used is not used anew by those who find its disk.
+            // Skip all ids that the run may have used, so that a crashed disk does not reuse them.
             next_id: self.next_id.saturating_add(self.steps.len() as u64),
         }
     }
@@ -65,7 +64,7 @@ pub struct Moment {
 }
 
 impl Moment {
-    /// Goes on by one step.
+    /// Advances by one step.
     pub fn advance(&mut self, step: &TraceStep) {
         match step {
             TraceStep::Effect(effect) => self.pending.push(effect.clone()),
@@ -81,7 +80,7 @@ impl Moment {
         }
     }
 
-    /// What a crash now may undo, in the order in which it happened.
+    /// The effects that a crash now may undo, in order.
     pub fn pending(&self) -> &[PendingEffect] {
         &self.pending
     }
@@ -125,26 +124,26 @@ fn settle(
 }
 
 impl MemoryDisk {
-    /// Begins to record what happens.
+    /// Starts recording a trace.
     pub fn record(&self) {
         let mut state = self.state.lock();
         let trace = Trace::begin(&state);
         state.trace = Some(trace);
     }
 
-    /// Puts a mark into the record.
+    /// Adds a marker to the trace.
     pub fn mark(&self, number: u64) {
         if let Some(trace) = &mut self.state.lock().trace {
             trace.steps.push(TraceStep::Mark(number));
         }
     }
 
-    /// Ends the record and gives it; empty when there was none.
+    /// Stops recording and returns the trace, which is empty if none was started.
     pub fn take_trace(&self) -> Trace {
         self.state.lock().trace.take().unwrap_or_default()
     }
 
-    /// A number that differs where names or contents on the disk do.
+    /// A hash of all names and contents on the disk.
     pub fn fingerprint(&self) -> u64 {
         self.state.lock().now.fingerprint()
     }

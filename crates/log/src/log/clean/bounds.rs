@@ -1,4 +1,4 @@
-//! How much of a log is to be compacted, and how far that may go.
+//! Determines the cleanable range of a log.
 
 use super::{Cleaning, Original, Place, Transactions};
 use crate::disk::Pace;
@@ -7,7 +7,7 @@ use crate::log::Log;
 use headwater_types::{EndOffset, Offset};
 use std::sync::Arc;
 
-/// What of a log may be compacted now.
+/// The part of a log that can be compacted now.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct Cleanable {
     /// Everything before it was compacted.
@@ -16,7 +16,7 @@ pub struct Cleanable {
     pub first_uncleanable: EndOffset,
     /// Size of the segments that were compacted.
     pub clean_bytes: u64,
-    /// Size of those that may be.
+    /// The size of the segments that can be compacted now.
     pub cleanable_bytes: u64,
     /// Size of the rest.
     pub uncleanable_bytes: u64,
@@ -25,8 +25,7 @@ pub struct Cleanable {
 }
 
 impl Cleanable {
-    /// The part of the log that is to be compacted, from 0 to 1: what is compared with
-    /// `min.cleanable.dirty.ratio`.
+    /// The dirty ratio from 0 to 1, which is compared with `min.cleanable.dirty.ratio`.
     pub fn dirty_ratio(&self) -> f64 {
         let all = self.clean_bytes.saturating_add(self.cleanable_bytes);
         if all == 0 { 0.0 } else { self.cleanable_bytes as f64 / all as f64 }
@@ -34,26 +33,25 @@ impl Cleanable {
 }
 
 impl Log {
-    /// Where the next compaction begins to look for keys: everything before it was compacted. To be
-    /// checkpointed.
+    /// The first dirty offset: everything before it was compacted. The caller checkpoints it.
     pub fn cleaned_to(&self) -> Offset {
         self.cleaned_to
     }
 
-    /// Whether compaction may have removed records in favour of newer ones at or behind `end`. A cut there would leave
-    /// their keys without any value.
+    /// Whether compaction may have removed records in favour of newer ones at or after `end`. A truncation there would
+    /// leave their keys without any value.
     pub fn may_be_compacted_behind(&self, end: EndOffset) -> bool {
         // After a crash `cleaned_to` may be too small, but the active segment is never compacted.
         let is_closed = self.active.as_ref().is_some_and(|active| end.0 < active.base);
         end < self.cleaned_to.as_end() || self.config.cleanup_compact && is_closed
     }
 
-    /// Whether a compaction, or the removal of a segment, works on the files beside the log.
+    /// Whether a compaction or a segment removal is working on the log's files in the background.
     pub fn has_work_beside(&self) -> bool {
         self.cleaning.strong_count() > 0 || self.is_removing()
     }
 
-    /// The part that may be compacted now. Cheap: closed segments are asked for their times once.
+    /// The part that can be compacted now. This is cheap, because the timestamps of closed segments are cached.
     ///
     /// # Errors
     /// When a segment's times cannot be read.
@@ -89,10 +87,9 @@ impl Log {
             || offset < self.cleaned_to.0
     }
 
-    /// The offsets that a compaction looks through for keys: from what was compacted before to the
-    /// first segment that has to stay as it is. That is the active one, one with records that are not
-    /// durable, not committed, or in a transaction that is open, or one younger than
-    /// `min.compaction.lag.ms`.
+    /// The offsets that a compaction scans for keys: from the first dirty offset to the first uncleanable segment. A
+    /// segment is uncleanable if it is active, is younger than `min.compaction.lag.ms`, or has records that are not
+    /// durable, not committed or in an open transaction.
     fn dirty_range(&self, high_watermark: EndOffset, now_ms: i64) -> Result<(i64, i64), ReadError> {
         let known = self.log_start.0..=self.log_end.0;
         let first_dirty = Some(self.cleaned_to.0).filter(|at| known.contains(at));
@@ -143,10 +140,9 @@ impl Log {
         Ok(u64::try_from(now_ms.saturating_sub(due_ms)).unwrap_or(0))
     }
 
-    /// Begins a compaction of everything that may be compacted; `None` where there is nothing to do,
-    /// another one is not dropped yet, or the log is not compacted, has failed or is quarantined. The log is used on meanwhile; but a
-    /// truncation or removal of segments makes the compaction void, so leave retention until it is
-    /// over, as Kafka does.
+    /// Begins a compaction of the cleanable range. Returns `None` if there is nothing to do, another compaction has not
+    /// been dropped yet, or the log is not compacted, has failed or is quarantined. The log stays usable meanwhile. A
+    /// truncation or segment removal invalidates the compaction, so pause retention until it ends, as Kafka does.
     ///
     /// # Errors
     /// When a segment's times or aborted transactions cannot be read.
@@ -156,7 +152,7 @@ impl Log {
         now_ms: i64,
     ) -> Result<Option<Cleaning>, ReadError> {
         let may_write = self.failure.is_none() && self.damage().is_none();
-        // Two would write the same files.
+        // Two concurrent compactions would write the same files.
         let is_alone = self.cleaning.strong_count() == 0;
         if !self.config.cleanup_compact || !may_write || !is_alone || self.is_removing() {
             return Ok(None);
@@ -165,7 +161,7 @@ impl Log {
         if first_dirty >= first_uncleanable {
             return Ok(None);
         }
-        // What the one before has left undone.
+        // Finish a swap that the previous compaction left incomplete.
         self.end_swap()?;
         let originals = self
             .sealed
@@ -176,7 +172,7 @@ impl Log {
                 size: segment.size,
                 modified_ms: segment.modified_ms,
             })
-            // What was deleted is about to go.
+            // Skip segments before the log start offset, which are about to be removed.
             .filter(|segment| segment.end > self.log_start.0);
         let place = Place {
             disk: Arc::clone(&self.disk),
@@ -189,7 +185,7 @@ impl Log {
         cleaning.dirty = first_dirty..first_uncleanable;
         cleaning.producers = self.producers.last_batches();
         cleaning.epochs = Arc::new(self.epochs.clone());
-        // Those of the whole log, because a marker may be behind the part that is compacted.
+        // Collect the aborted transactions of the whole log, because a marker may follow the compacted range.
         let mut aborted = Vec::new();
         for (base, _) in self.segments() {
             aborted.extend_from_slice(&self.aborted_in(base)?);

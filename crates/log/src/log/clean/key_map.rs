@@ -1,59 +1,56 @@
 //! The newest offset of each key, in memory that is bounded however many keys there are.
 //!
-//! Keys themselves are not kept, only a hash of 92 bits: two keys that share one would be taken for
-//! the same, and records of one of them be lost. Among ten million keys that happens once in 10^14 maps.
-//! Whoever chooses keys must not be able to bring it about, so the hash has a secret (SipHash), drawn
-//! anew by whoever makes the map. With its offset a key takes 16 bytes, so that a map has room for half
-//! more keys than Kafka's, and large logs need fewer compactions, each of which reads them anew.
+//! The map stores only a 92-bit hash of each key. A collision would lose the records of one key, and with ten million
+//! keys it happens once in 10^14 maps. Producers must not be able to force one, so the hash is SipHash with a random
+//! secret for each map. An entry takes 16 bytes with its offset, so the map holds 50% more keys than Kafka's. Large
+//! logs therefore need fewer compactions, each of which rereads them.
 //!
-//! Slots are in the order of hashes. A key's place follows from its hash, or is soon behind that, and a
-//! search ends at the first larger one: also where nine slots of ten are taken, and for the many keys
-//! that are not there.
+//! Slots are sorted by hash. A key is at or shortly after the home slot of its hash, and a search stops at the first
+//! larger hash. That keeps searches short even at a load factor of 0.9, and for the many absent keys.
 //!
-//! Of the records whose keys were put in it also knows, a bit each, which have a newer one: whether
-//! these stay is told without their keys.
+//! The map also keeps one bit per inserted record that says whether a newer record supersedes it. So compaction can
+//! filter those records without looking up their keys.
 
 use siphasher::sip128::SipHasher13;
 use std::ops::Range;
 use std::sync::{Arc, Weak};
 
-/// What stands for a key: the bits above [`OFFSET_BITS`]; the others are 0.
+/// A key's hash, in the bits above [`OFFSET_BITS`]. The other bits are 0.
 pub(super) type KeyHash = u128;
 
-/// A hash, and in its free bits how far the newest record with it is behind the offset in front of the
-/// map's first. 0 where the slot is free.
+/// A hash, with `offset - from + 1` of the key's newest record in the low bits. 0 marks a free slot.
 type Slot = u128;
 
-/// Offsets further apart than that have no place in one map.
+/// The bits for a relative offset. Offsets further apart do not fit into one map.
 const OFFSET_BITS: u32 = 36;
 const OFFSET_MASK: u128 = (1 << OFFSET_BITS) - 1;
 
 /// Bytes that a key takes.
 const SLOT_BYTES: usize = size_of::<Slot>();
-/// Slots behind the last place that a hash can ask for: what is pushed on at the end goes there.
+/// The most extra slots after the last home slot, for entries that are displaced past the end.
 const OVERFLOW_MAX: usize = 4096;
-/// Offsets that have a bit, in 8 MB: of what is behind them only the keys tell.
+/// The most offsets in the superseded bitmap (8 MB). Later offsets need a key lookup.
 const SUPERSEDED_MAX: u64 = 64 << 20;
-/// More are not used, as in Kafka.
+/// The maximum size of a map, as in Kafka.
 const BYTES_MAX: usize = 2 << 30;
-/// Fewer make no map.
+/// The minimum number of slots.
 const SLOTS_MIN: usize = 16;
 
-/// What a thread that compacts logs remembers of their keys (`log.cleaner.dedupe.buffer.size`). One map
-/// serves one [`Cleaning`](super::Cleaning) after the other.
+/// A cleaner thread's map from keys to their newest offsets (`log.cleaner.dedupe.buffer.size`). It is reused for one
+/// [`Cleaning`](super::Cleaning) after another.
 pub struct KeyMap {
-    /// As many as a compaction needs.
+    /// Sized for the current compaction.
     slots: Vec<Slot>,
     slots_max: usize,
     hasher: SipHasher13,
     load_factor: f64,
-    /// Places that a hash can ask for now, all in front; `<= slots.len()`.
+    /// The number of home slots, which are at the front; `<= slots.len()`.
     places: usize,
     keys: usize,
     keys_max: usize,
     /// The first offset that may be put in.
     from: i64,
-    /// Bits of the offsets from there on whose records have a newer one.
+    /// One bit per offset starting at `from`, set if a newer record has the same key.
     superseded: Vec<u64>,
     /// The compaction that it serves.
     serves: Weak<()>,
@@ -67,8 +64,8 @@ impl std::fmt::Debug for KeyMap {
 }
 
 impl KeyMap {
-    /// A map of at most so many bytes, of which a part may be filled
-    /// (`log.cleaner.io.buffer.load.factor`). `seed` is drawn at random: see above.
+    /// A map of at most `bytes` bytes, filled up to `load_factor` (`log.cleaner.io.buffer.load.factor`). `seed` must be
+    /// random, so that producers cannot force hash collisions.
     pub fn new(bytes: usize, load_factor: f64, seed: [u64; 2]) -> Self {
         let [first, second] = seed;
         Self {
@@ -85,23 +82,22 @@ impl KeyMap {
         }
     }
 
-    /// Keys that fit in at most.
+    /// The maximum number of slots.
     pub fn slots(&self) -> usize {
         self.slots_max
     }
 
-    /// Keys that are in it.
+    /// The number of keys in the map.
     pub(super) fn keys(&self) -> usize {
         self.keys
     }
 
-    /// Whether it was begun for a compaction, and for no other one since.
+    /// Whether the last call of `begin` was for this compaction.
     pub(super) fn serves(&self, compaction: &Arc<()>) -> bool {
         std::ptr::eq(self.serves.as_ptr(), Arc::as_ptr(compaction))
     }
 
-    /// Empties it for the keys of a compaction, whose records have these offsets: few of them need not go
-    /// far apart.
+    /// Clears the map for a compaction of `offsets`, and sizes it for that range, so that few keys stay close together.
     pub(super) fn begin(&mut self, offsets: &Range<i64>, compaction: &Arc<()>) {
         self.serves = Arc::downgrade(compaction);
         self.from = offsets.start;
@@ -110,7 +106,7 @@ impl KeyMap {
         let wanted = (keys_max as f64 / self.load_factor + 1.0) as usize;
         let mut slots = wanted.saturating_add(OVERFLOW_MAX).min(self.slots_max);
         self.slots.clear();
-        // With less memory than is wanted there are more compactions, and a broker that lives.
+        // If memory is short, use a smaller map. That takes more compactions, but keeps the broker alive.
         while slots > SLOTS_MIN && self.slots.try_reserve_exact(slots).is_err() {
             slots /= 2;
         }
@@ -120,8 +116,8 @@ impl KeyMap {
         self.keys_max = ((self.places as f64 * self.load_factor) as usize).max(1);
     }
 
-    /// Notes a key's offset, which is above all before it. False where there is no room: then nothing
-    /// has changed.
+    /// Records a key's offset, which must exceed all earlier ones. Returns false, without any change, if there is no
+    /// room.
     pub(super) fn put(&mut self, hash: KeyHash, offset: i64) -> bool {
         let distance = u128::from(offset.wrapping_sub(self.from).wrapping_add(1) as u64);
         if distance > OFFSET_MASK {
@@ -163,7 +159,7 @@ impl KeyMap {
         self.from.wrapping_add((slot & OFFSET_MASK) as i64).wrapping_sub(1)
     }
 
-    /// Whether a record that was put in has a newer one; `None` where only its key can tell.
+    /// Whether a newer record supersedes an inserted one; `None` if that needs a key lookup.
     pub(super) fn is_superseded(&self, offset: i64) -> Option<bool> {
         let (word, bit) = self.superseded_bit(offset)?;
         Some(self.superseded.get(word).is_some_and(|word| word & bit != 0))
@@ -184,8 +180,7 @@ impl KeyMap {
         (index < SUPERSEDED_MAX).then_some(((index / 64) as usize, 1 << (index % 64)))
     }
 
-    /// Looks at the places of many keys at once. Each is mostly a wait for memory; so they are one wait
-    /// together, and whoever asks for the keys next has them at hand.
+    /// Prefetches the slots of many keys, so that their cache misses overlap and the following lookups are fast.
     pub(super) fn touch(&self, hashes: impl Iterator<Item = KeyHash>) {
         let slots = hashes.filter_map(|hash| self.slots.get(self.place(hash)));
         std::hint::black_box(slots.fold(0, |seen, slot| seen ^ slot));
@@ -197,13 +192,13 @@ impl KeyMap {
         (u128::from(hash.h1) << 64 | u128::from(hash.h2)) & !OFFSET_MASK
     }
 
-    /// Where to begin to look: larger hashes have no smaller places.
+    /// The home slot of a hash. It never decreases as the hash grows.
     fn place(&self, hash: KeyHash) -> usize {
         (((hash >> 64) * self.places as u128) >> 64) as usize
     }
 }
 
-/// Whether a hash stands here, or would.
+/// Whether this slot holds the hash, or is where it would be inserted.
 fn ends_search(slot: Slot, hash: KeyHash) -> bool {
     slot == 0 || slot >= hash
 }
@@ -229,7 +224,7 @@ mod tests {
                 let mut superseded = Vec::new();
                 let mut offset = from;
                 loop {
-                    // Every third key comes again.
+                    // Every third record repeats a key.
                     let number = if offset % 3 == 2 { offset / 2 } else { offset };
                     let key = [round, number as u64].map(u64::to_be_bytes).concat();
                     if !map.put(map.hash(&key), offset) {

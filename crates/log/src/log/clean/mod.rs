@@ -1,15 +1,14 @@
-//! Log compaction: of each key the newest record is kept.
+//! Log compaction keeps the newest record of each key.
 //!
-//! A [`Cleaning`] is one compaction of one log. It is taken under the log's lock
-//! ([`Log::begin_cleaning`]), then works by itself, a step at a time: it notes the newest offset of each
-//! key in the part that was not compacted yet ([`key_map`]), then writes the segments anew from the
-//! front with what stays ([`rules`], [`output`]), small ones together. Whenever a group of them is
-//! done, [`Log::take_cleaned`] puts it in the place of the old ones ([`swap`]). Where the keys do not fit
-//! into the map the rest is left to the next compaction.
+//! A [`Cleaning`] is one compaction of one log. It is created under the log's lock ([`Log::begin_cleaning`]), and then
+//! runs independently in steps. It first records the newest offset of each key in the dirty range ([`key_map`]). Then
+//! it rewrites the segments from the start with the retained records ([`rules`], [`output`]), merging small ones. After
+//! each group of segments, [`Log::take_cleaned`] swaps the result in ([`swap`]). If the keys do not fit into the map,
+//! the next compaction handles the rest.
 //!
-//! No lock of the log is held meanwhile, and whoever calls decides how fast it goes; only, while others
-//! sync files of the same disk, a step rests now and then, until [`Cleaning::hurry`]. What a compaction
-//! cannot read it does not touch.
+//! The steps hold no lock on the log, and the caller sets their pace. In addition, a step pauses now and then while
+//! other threads sync files on the same disk, until [`Cleaning::hurry`] is called. A compaction never changes data that
+//! it cannot read.
 
 mod bounds;
 mod key_map;
@@ -49,13 +48,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use transactions::Transactions;
 
-/// A compaction leaves this part of the disk free: one of so many.
+/// A compaction leaves 1/`ROOM_LEFT` of the disk free.
 const ROOM_LEFT: u64 = 1000;
 
-/// A compaction did not go on. The log is as it was.
+/// A compaction failed. The log is unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum CleanError {
-    /// A file operation failed. Where space is missing it may be tried again later.
+    /// A file operation failed. If the disk was full, the compaction may be retried later.
     #[error(transparent)]
     Disk(#[from] DiskError),
     /// A batch or its records are damaged, or not what their header says: the log cannot be compacted
@@ -68,7 +67,7 @@ pub enum CleanError {
         position: u64,
         /// The first offset that cannot be read.
         offset: Offset,
-        /// What is wrong.
+        /// A description of the problem.
         problem: String,
     },
     /// The map was used for another compaction before this one was over.
@@ -76,28 +75,28 @@ pub enum CleanError {
     OtherMap,
 }
 
-/// What a compaction has done so far.
+/// The statistics of a compaction so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleaningStats {
     /// Bytes that were read to find the keys.
     pub map_bytes_read: u64,
-    /// Records in them.
+    /// Records that were read to find the keys.
     pub map_records_read: u64,
     /// Keys that were found.
     pub keys: usize,
-    /// Keys that would have fitted.
+    /// The capacity of the key map.
     pub map_slots: usize,
-    /// Bytes that were read to be written anew.
+    /// Bytes that were read for rewriting.
     pub bytes_read: u64,
-    /// Records in them.
+    /// Records that were read for rewriting.
     pub records_read: u64,
     /// Bytes that were written.
     pub bytes_written: u64,
-    /// Records in them.
+    /// Records that were written.
     pub records_written: u64,
 }
 
-/// What a step came to.
+/// The result of a compaction step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CleaningStep {
     /// There is more to do.
@@ -105,14 +104,14 @@ pub enum CleaningStep {
         /// Bytes that were read and written.
         bytes: u64,
     },
-    /// The log has to take over what was done: [`Log::take_cleaned`](super::Log::take_cleaned).
+    /// The caller must hand the result to the log with [`Log::take_cleaned`](super::Log::take_cleaned).
     Ready {
         /// Bytes that were read and written.
         bytes: u64,
     },
 }
 
-/// Where a log's files are, and who must know of changes to them.
+/// The location of a log's files, and the journal that must learn of changes to them.
 #[derive(Debug)]
 struct Place {
     disk: Arc<dyn Disk>,
@@ -123,14 +122,13 @@ struct Place {
 }
 
 impl Place {
-    /// Leaves the last of the room to whoever appends: a write that does not find any is refused to its
-    /// producer.
+    /// Fails if the disk is nearly full. The remaining space is left for appends, which would otherwise be rejected.
     fn check_room(&self) -> Result<(), DiskError> {
         match self.disk.space(&self.folder) {
             Ok(Space { total_bytes, usable_bytes }) if usable_bytes < total_bytes / ROOM_LEFT => {
                 Err(DiskError::new("compact", &self.folder, io::ErrorKind::StorageFull))
             }
-            // Where it cannot be told the writes will tell.
+            // If the free space is unknown, the writes will report a full disk.
             _ => Ok(()),
         }
     }
@@ -140,31 +138,31 @@ impl Place {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Original {
     base: i64,
-    /// Where its offsets end.
+    /// Its end offset.
     end: i64,
     size: u64,
     modified_ms: i64,
 }
 
-/// A compaction under way. Dropping it gives it up; what was taken over stays.
+/// A compaction in progress. Dropping it aborts it, but segments that were already swapped in stay.
 #[derive(Debug)]
 pub struct Cleaning {
     place: Arc<Place>,
     config: Arc<LogConfig>,
-    /// Segments that were not written anew yet, from the front on.
+    /// The segments that are not rewritten yet, oldest first.
     originals: VecDeque<Original>,
-    /// The offsets whose keys are looked for.
+    /// The offsets to scan for keys.
     dirty: Range<i64>,
     /// The map knows the keys before it; `<= dirty.end`.
     mapped_to: i64,
     producers: BTreeMap<i64, LastBatches>,
     epochs: Arc<EpochCache>,
     transactions: Transactions,
-    /// Counts removals of segments, and how many there were when this was known to be up to date.
+    /// The log's count of segment removals. `removals_seen` is its value when this compaction was last up to date.
     removals: Arc<AtomicU64>,
     removals_seen: u64,
     phase: Phase,
-    /// Read at once.
+    /// The size of one read.
     chunk_bytes: usize,
     /// Keys of the batch at hand, and their offsets.
     keys: Vec<(KeyHash, i64)>,
@@ -172,35 +170,36 @@ pub struct Cleaning {
     stats: CleaningStats,
     keeps_markers: bool,
     last_removed_marker: Option<Offset>,
-    /// Names it to its map, and tells the log that it is there. It goes last, after the files.
+    /// Identifies this compaction to its key map, and shows the log that it is running. It is dropped last, after the
+    /// files.
     token: Arc<()>,
 }
 
 #[derive(Debug)]
 enum Phase {
     Begun,
-    /// Looks for keys, in the segment with this number.
+    /// Building the key map from the segment with this index.
     Mapping {
         segment: usize,
         reader: Option<Reader>,
     },
-    /// Between two groups.
+    /// Between two groups of segments.
     Choosing,
     Copying(Box<Copying>),
-    /// To be taken over.
+    /// A group is rewritten, and waits for the log to take it.
     Cleaned(Box<Cleaned>),
-    /// On its way into the log.
+    /// A group is being swapped into the log.
     Swapping(Swapping),
-    /// All was taken over.
+    /// The log has taken all groups.
     Done,
 }
 
-/// A group of segments on its way into one.
+/// A group of segments that is being merged into one.
 #[derive(Debug)]
 struct Copying {
     group: Vec<Original>,
     reader: Option<Reader>,
-    /// Those before the one that is written: offsets of one segment may be too far apart for one.
+    /// The finished outputs before the current one. A segment is split if its offsets are too far apart for one index.
     parts: Vec<Part>,
     output: Output,
 }
@@ -229,13 +228,12 @@ impl Cleaning {
         }
     }
 
-    /// Has so many bytes read at once (`log.cleaner.io.buffer.size`); a larger batch is read whole all
-    /// the same.
+    /// Sets the read size (`log.cleaner.io.buffer.size`). A larger batch is still read whole.
     pub fn read_at_once(&mut self, bytes: usize) {
         self.chunk_bytes = bytes.max(4096);
     }
 
-    /// Has it wait for nobody any more. Before that it leaves the disk to who syncs, for most of the time.
+    /// Disables throttling. By default the compaction leaves the disk to concurrent syncs most of the time.
     pub fn hurry(&self) {
         self.place.pace.hurry();
     }
@@ -255,11 +253,11 @@ impl Cleaning {
         self.stats
     }
 
-    /// Goes on until about `budget_bytes` were read and written, or something has to be taken over. The
-    /// map must be the same until the compaction is over; tombstones go by `now_ms`.
+    /// Runs until about `budget_bytes` were read and written, or the log must take a result. Pass the same map until
+    /// the compaction ends. Tombstones expire relative to `now_ms`.
     ///
     /// # Errors
-    /// When a file cannot be read or written, or its records make no sense. Drop the compaction then.
+    /// A file cannot be read or written, or its records are malformed. Drop the compaction then.
     pub fn step(
         &mut self,
         map: &mut KeyMap,
@@ -284,7 +282,8 @@ impl Cleaning {
             if let Err(error) = self.advance(map, now_ms) {
                 let was_outdated = self.is_outdated();
                 self.give_up();
-                // What was read is not what the log has now, which is noticed when it takes over.
+                // Ignore the error if the segments have changed meanwhile. The log notices that when it takes the
+                // result.
                 if !was_outdated {
                     return Err(error);
                 }
@@ -312,7 +311,7 @@ impl Cleaning {
         Ok(())
     }
 
-    /// Looks for keys in the next chunk.
+    /// Adds the keys of the next chunk to the map.
     fn map_on(
         &mut self,
         map: &mut KeyMap,
@@ -328,7 +327,7 @@ impl Cleaning {
             None => Reader::open(&self.place, original, self.chunk_bytes)?,
         };
         if reader.is_at_end() {
-            // Also where the last offsets have no batch.
+            // Advance to the segment's end even if its last offsets have no batch.
             self.mapped_to = original.end;
             self.phase = Phase::Mapping { segment: segment + 1, reader: None };
             return Ok(());
@@ -369,12 +368,12 @@ impl Cleaning {
     fn end_mapping(&mut self, map: &KeyMap) {
         self.stats.keys = map.keys();
         self.stats.map_slots = map.slots();
-        // What is behind has nothing to lose.
+        // Skip the segments after the mapped range, because they cannot lose any records.
         self.originals.retain(|original| original.base < self.mapped_to);
         self.phase = Phase::Choosing;
     }
 
-    /// Begins a segment.
+    /// Starts the output segment for the next group.
     fn begin_group(&mut self) -> Result<(), CleanError> {
         let Some(first) = self.originals.front() else {
             self.phase = Phase::Done;
@@ -386,7 +385,7 @@ impl Cleaning {
         Ok(())
     }
 
-    /// The next segment, if what is written has room for all of it.
+    /// Takes the next segment, if all of it fits into the current output.
     fn next_of_group(&mut self, copying: &Copying) -> Option<Original> {
         let next = self.originals.front()?;
         let fits = copying.group.first().is_none_or(|first| {
@@ -395,7 +394,7 @@ impl Cleaning {
         if fits { self.originals.pop_front() } else { None }
     }
 
-    /// Whether a segment may have so many bytes and offsets, and its indexes have room for them.
+    /// Whether a segment and its indexes can hold this many bytes and offsets.
     fn fits(&self, bytes: u64, offsets: i64) -> bool {
         let config = &self.config;
         let entries_max = bytes / u64::from(config.index_interval_bytes.max(1)) + 1;
@@ -405,7 +404,7 @@ impl Cleaning {
             && offsets <= i64::from(i32::MAX)
     }
 
-    /// Writes what stays of the next chunk.
+    /// Writes the retained records of the next chunk.
     fn copy_on(
         &mut self,
         mut copying: Box<Copying>,
@@ -483,12 +482,12 @@ impl Cleaning {
         Ok(())
     }
 
-    /// Whether segments were removed that this one does not know to be gone.
+    /// Whether the log has removed segments without this compaction's knowledge.
     fn is_outdated(&self) -> bool {
         self.removals.load(Ordering::SeqCst) != self.removals_seen
     }
 
-    /// Nothing more is taken over.
+    /// Aborts the compaction, so that the log takes no further results.
     fn give_up(&mut self) {
         self.removals_seen = u64::MAX;
         self.phase = Phase::Done;

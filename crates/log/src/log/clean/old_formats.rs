@@ -1,7 +1,7 @@
 //! Messages from before Kafka 0.11, which become batches of the present format.
 //!
-//! Apache Kafka compacts them in their own format. Here nothing writes that: what such a message says has
-//! its place in a batch, and many of them in one take less room.
+//! Apache Kafka compacts them in their own format, which Headwater cannot write. A batch can hold all their
+//! information, and takes less space for many messages.
 
 use super::reader::ReadBatch;
 use crate::batch::{BatchError, DECOMPRESSED_BYTES_MAX, ReceivedBatch};
@@ -9,7 +9,7 @@ use crate::log::head::Head;
 use headwater_protocol::records::{BatchBuilder, BatchOptions, Codec, NewRecord, Record};
 use headwater_types::LeaderEpoch;
 
-/// Where messages of so many bytes are together the next one begins another batch.
+/// A new batch begins once the collected messages reach this size.
 const BATCH_BYTES: usize = 64 * 1024;
 
 /// Messages that go into one batch.
@@ -24,8 +24,8 @@ pub(super) struct OldMessages {
 }
 
 impl OldMessages {
-    /// Adds a message, or a set that is compressed. Gives the batch of those before it when it does not
-    /// go with them.
+    /// Adds a message or a compressed message set. If it does not fit into the current batch, returns that batch and
+    /// starts a new one.
     pub fn add(
         &mut self,
         head: &Head,
@@ -46,7 +46,7 @@ impl OldMessages {
         Ok(before)
     }
 
-    /// Makes a batch of what is there.
+    /// Builds a batch from the collected messages.
     pub fn finish(&mut self) -> Result<Option<ReadBatch>, BatchError> {
         let Self { records, codec, position, .. } = std::mem::take(self);
         let Some(base_offset) = records.first().map(|first| first.offset) else { return Ok(None) };

@@ -1,11 +1,11 @@
-//! Writes a compacted segment beside the ones that it is to replace, under Kafka's name for that
-//! (`.cleaned`), with its indexes.
+//! Writes a compacted segment and its indexes next to the segments that it will replace, with Kafka's suffix
+//! `.cleaned`.
 //!
-//! It has no gaps: where batches went altogether an empty one has their offsets. So a reader always comes
-//! to the end of what it asked for, a crash cannot hide a segment that is missing, and what a batch's
-//! checksum does not cover is covered by its neighbours as in any other log (see
-//! [`verified`](crate::log::verified)). Kafka leaves such batches for readers, too, at the end of what it
-//! compacts; where it compacts a log of ours it drops the others.
+//! The output has no offset gaps, because an empty batch covers the offsets of removed batches. So a reader always
+//! reaches the end of its requested range, a crash cannot hide a missing segment, and neighbouring batches verify the
+//! header fields outside the checksum, as in any other log (see [`verified`](crate::log::verified)). Kafka also leaves
+//! an empty batch for readers at the end of a compacted range. If it compacts one of our logs, it drops the other empty
+//! batches.
 
 use super::{Original, Place};
 use crate::batch::ValidBatch;
@@ -26,30 +26,30 @@ use std::sync::Arc;
 pub(super) struct Output {
     files: Unfinished,
     file: BulkWriter,
-    /// Its indexes as they come about, and its size.
+    /// Its indexes and size so far.
     model: Active,
     config: Arc<LogConfig>,
     epochs: Arc<EpochCache>,
     aborted: Vec<AbortedTransaction>,
-    /// Offsets before it have their batch, or are `gone`.
+    /// Each offset before it is either written or part of `gone`.
     end: i64,
-    /// Where offsets without a batch begin, and the epoch that they had.
+    /// The first offset and the leader epoch of the current run of removed offsets.
     gone: Option<(i64, i32)>,
     /// The latest leader epoch so far.
     epoch: i32,
-    /// A batch of the originals is not there as it was.
+    /// Whether any original batch was changed or removed.
     is_changed: bool,
 }
 
-/// What is made of some segments, durable under preliminary names.
+/// The compacted form of a group of segments, durable under temporary names.
 #[derive(Debug)]
 pub(super) struct Cleaned {
-    /// One, but for a segment whose offsets were too far apart. The first has the name of the first that
-    /// they replace.
+    /// Usually one, but several if a segment's offsets were too far apart. The first has the base offset of the first
+    /// replaced segment.
     pub parts: Vec<Part>,
     /// Bases of the segments that they replace.
     pub replaces: Vec<i64>,
-    /// Where the offsets of the last of them end.
+    /// The end offset of the last replaced segment.
     pub end: i64,
     pub modified_ms: i64,
 }
@@ -63,7 +63,7 @@ pub(super) struct Part {
     pub first_timestamp: i64,
 }
 
-/// Files under preliminary names, removed unless they got others.
+/// A segment's `.cleaned` files. They are removed on drop unless they were renamed.
 #[derive(Debug)]
 pub(super) struct Unfinished {
     pub place: Arc<Place>,
@@ -74,7 +74,7 @@ impl Drop for Unfinished {
     fn drop(&mut self) {
         for kind in FileKind::OF_SEGMENT {
             let path = cleaned_path(&file_path(&self.place.folder, self.base, kind));
-            // Where it stays the next start removes it.
+            // If this fails, the next startup removes the file.
             let _ = self.place.disk.run(&DiskTask::Unlink(path));
         }
     }
@@ -87,8 +87,8 @@ impl Output {
         config: &Arc<LogConfig>,
         epochs: &Arc<EpochCache>,
     ) -> Result<Self, DiskError> {
-        // What a swap before this one renamed last must have its name first: a recovery would take the
-        // new files for a part of that (see `finish_swaps`).
+        // Make the previous swap's last rename durable first, or recovery would treat the new files as part of that
+        // swap (see `finish_swaps`).
         place.disk.run(&DiskTask::SyncFolder(place.folder.clone()))?;
         let files = Unfinished { place: Arc::clone(place), base };
         let path = cleaned_path(&file_path(&place.folder, base, FileKind::Log));
@@ -107,13 +107,13 @@ impl Output {
         })
     }
 
-    /// Adds a batch of the originals as it was.
+    /// Adds an unchanged batch.
     pub fn copy(&mut self, head: &Head, batch: &ValidBatch) -> Result<(), DiskError> {
         self.cover(head.base, head.epoch)?;
         self.push(head, batch.bytes())
     }
 
-    /// Adds what is left of a batch.
+    /// Adds a rewritten batch.
     pub fn replace(&mut self, head: &Head, batch: &ValidBatch) -> Result<(), DiskError> {
         self.is_changed = true;
         let head = Head::parse(batch.bytes()).unwrap_or(*head);
@@ -122,7 +122,7 @@ impl Output {
 
     /// Leaves a batch out.
     pub fn leave_out(&mut self, head: &Head) -> Result<(), DiskError> {
-        // One that stands for others is made anew.
+        // Dropping a placeholder batch is no change, because it is recreated.
         self.is_changed |= head.count > 0 || head.producer >= 0;
         self.cover(head.last.saturating_add(1), head.epoch)
     }
@@ -132,13 +132,13 @@ impl Output {
         self.aborted.extend(aborted);
     }
 
-    /// Notes that there is no batch from the last one up to an offset. `epoch` is theirs where the
-    /// cache knows no better.
+    /// Marks the offsets from the last batch up to `to` as removed. `epoch` is the fallback if the leader epoch cache
+    /// has no entry for them.
     fn cover(&mut self, to: i64, epoch: i32) -> Result<(), DiskError> {
         while self.end < to {
             let from = Offset(self.end);
             let epoch = self.epochs.epoch_of(from).map_or(epoch, |known| known.0);
-            // Epochs do not fall from batch to batch.
+            // Leader epochs must not decrease from batch to batch.
             self.epoch = self.epoch.max(epoch);
             if self.gone.is_some_and(|(_, gone)| gone != self.epoch) {
                 self.stand_in()?;
@@ -149,11 +149,12 @@ impl Output {
         Ok(())
     }
 
-    /// Writes the batch that stands for those that are gone.
+    /// Writes an empty placeholder batch for the removed offsets.
     fn stand_in(&mut self) -> Result<(), DiskError> {
         let Some((first, epoch)) = self.gone.take() else { return Ok(()) };
         let last = Offset(self.end - 1);
-        // They are no more than a segment can have. A log with a gap would look damaged.
+        // The range always fits into one batch, because it is within one segment. Otherwise fail, because a gap would
+        // look like damage.
         let batch = ValidBatch::placeholder(Offset(first), last, LeaderEpoch(epoch));
         let head = batch.as_ref().ok().and_then(|batch| Head::parse(batch.bytes()));
         let (Ok(batch), Some(head)) = (batch, head) else {
@@ -187,9 +188,9 @@ impl Output {
         self.model.relative(offset).is_some()
     }
 
-    /// Has a batch for each offset before `end`.
+    /// Writes placeholders for all remaining offsets before `end`.
     fn cover_to(&mut self, end: i64) -> Result<(), DiskError> {
-        // The next segment may begin further away than an index can say.
+        // The next segment may begin beyond the range of relative offsets.
         let end = end.min(self.files.base.saturating_add(i64::from(i32::MAX) + 1));
         self.cover(end, -1)?;
         self.stand_in()
@@ -208,7 +209,7 @@ impl Output {
         })
     }
 
-    /// Makes the last part durable. `None` where the segment is what it was before.
+    /// Makes the last part durable. Returns `None` if the segment is unchanged.
     pub fn finish_all(
         mut self,
         mut parts: Vec<Part>,
@@ -228,7 +229,7 @@ impl Output {
         let Place { disk, folder, identity, journal, .. } = &*place;
         disk.run(&DiskTask::SyncFolder(folder.clone()))?;
         if let Some(journal) = journal {
-            // For the most part, so that nobody waits for it when the segment takes its place.
+            // Do most of these syncs now, so that the swap does not block on them.
             journal.settle_segments(identity, folder, first.base..last.end)?;
         }
         Ok(Some(Cleaned {
@@ -247,7 +248,7 @@ impl Output {
             (FileKind::OffsetIndex, self.model.offsets.to_bytes()),
             (FileKind::TimeIndex, self.model.times.to_bytes()),
         ];
-        // Where there was an index of aborted transactions, one must take its place.
+        // An existing transaction index must be replaced, even by an empty one.
         let had_aborted = place.disk.open(&live(FileKind::TxnIndex), OpenMode::Read).is_ok();
         if had_aborted || !self.aborted.is_empty() {
             let index = txn_index::to_bytes(&self.aborted);

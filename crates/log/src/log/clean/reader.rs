@@ -1,8 +1,7 @@
-//! Reads a closed segment from front to back, a chunk at a time, and proves what it reads.
+//! Reads and validates a closed segment sequentially, one chunk at a time.
 //!
-//! Nothing that cannot be read may be taken for something that is not there: a compaction that
-//! comes across damage, or across records that are not what their header says, leaves everything as it
-//! is.
+//! Unreadable data must never be treated as absent. A compaction that finds damage, or records that do not match their
+//! header, changes nothing.
 
 use super::old_formats::OldMessages;
 use super::{CleanError, Original, Place};
@@ -13,27 +12,27 @@ use crate::log::names::{FileKind, file_path};
 use crate::log::scan::{Scanner, Step, WINDOW_WHOLE};
 use headwater_types::Offset;
 
-/// Read at once where nothing else is wanted: Kafka's default.
+/// The default read size, as in Kafka.
 pub(super) const CHUNK_BYTES: usize = 512 * 1024;
-/// The length of a larger batch is not believed before its checksum was found right.
+/// A batch length above this is trusted only after the checksum is verified.
 const BELIEVED_BYTES_MAX: usize = 4 << 20;
 
-/// A batch that was proven, with its place.
+/// A validated batch and its file position.
 #[derive(Debug)]
 pub(super) struct ReadBatch {
     pub head: Head,
     pub position: u64,
     pub batch: ValidBatch,
-    /// It does not stand in the file like this: see [`OldMessages`].
+    /// The batch was converted from an old format, see [`OldMessages`].
     pub is_new: bool,
 }
 
-/// Where reading a segment has come to.
+/// The read state of one segment.
 #[derive(Debug)]
 pub(super) struct Reader {
     file: BulkReader,
     size: u64,
-    /// Where the offsets of the batch before end, and where those of the segment do.
+    /// The end offset of the previous batch. `end` is that of the segment.
     next: i64,
     end: i64,
     /// Leader epoch of the batch before.
@@ -43,15 +42,15 @@ pub(super) struct Reader {
 impl Reader {
     pub fn open(place: &Place, segment: &Original, chunk_bytes: usize) -> Result<Self, DiskError> {
         let Original { base, end, size, .. } = *segment;
-        // Not a shared handle: nobody waits for a cleaner before the file gets another name, and it
-        // could leave the old one to whoever reads next.
+        // Do not use a shared handle. Renames do not wait for the cleaner, so it could leave a stale handle in the
+        // cache for the next reader.
         let path = file_path(&place.folder, base, FileKind::Log);
         let file = place.disk.open(&path, OpenMode::Read)?;
         let file = BulkReader::new(file, size, chunk_bytes, place.pace.clone());
         Ok(Self { file, size, next: base, end, epoch: -1 })
     }
 
-    /// Continues the epochs of the segment before.
+    /// Continues the leader epoch check from the previous segment's reader.
     pub fn behind(self, before: Option<&Self>) -> Self {
         Self { epoch: before.map_or(self.epoch, |before| before.epoch), ..self }
     }
@@ -60,7 +59,7 @@ impl Reader {
         self.file.is_at_end()
     }
 
-    /// The next batches, as many as are read at once.
+    /// Reads the batches of the next chunk.
     pub fn read(&mut self) -> Result<Vec<ReadBatch>, CleanError> {
         let mut chunk = self.file.read(0)?;
         if let Some(size) = Head::parse(&chunk).map(|head| head.size)
@@ -103,7 +102,7 @@ impl Reader {
         }
     }
 
-    /// Proves a large batch piece by piece: its length is a claim until then.
+    /// Verifies a large batch's checksum piece by piece, before its length is trusted.
     fn prove_large(&self) -> Result<(), CleanError> {
         let mut scanner =
             Scanner::new(self.file.file(), self.file.position(), self.size, WINDOW_WHOLE);
@@ -117,7 +116,7 @@ impl Reader {
         }
     }
 
-    /// The fields that the checksum does not cover have to fit the neighbours.
+    /// Checks the fields outside the checksum against the neighbouring batches.
     fn check_place(&mut self, head: &Head) -> Result<(), CleanError> {
         if head.base < self.next || head.last >= self.end {
             return Err(self.broken(self.file.position(), "its offsets are those of other batches"));
@@ -131,7 +130,7 @@ impl Reader {
         Ok(())
     }
 
-    /// A batch, or its records, cannot be read.
+    /// The error for an unreadable batch or record.
     pub fn error(&self, position: u64, error: BatchError) -> CleanError {
         let problem = match error {
             BatchError::Record { index, source } => format!("record {index}: {source}"),

@@ -1,12 +1,12 @@
 //! Decides which records of a batch stay, by Kafka's rules for compacted topics.
 //!
-//! * Of each key the newest record stays, and whatever is newer than what the map knows.
-//! * A tombstone that is the newest stays until the delete horizon of its batch, which is set by the first
-//!   compaction that comes across it (KIP-534).
-//! * Records of aborted transactions go. Markers stay as [`Transactions`] says.
-//! * The last five batches of a producer that the log remembers stay, if need be without records. The producer may
-//!   repeat any of them to a broker that has restarted or copied the log. Apache Kafka keeps only the last one.
-//! * Records without a key were written before the topic was compacted, and go.
+//! * The newest record of each key is kept, and so is every record after the mapped range.
+//! * A tombstone that is its key's newest record is kept until its batch's delete horizon. The first compaction that
+//!   sees it sets the horizon (KIP-534).
+//! * Records of aborted transactions are removed. [`Transactions`] decides how long markers are kept.
+//! * The last five batches of each known producer are kept, if necessary without records, because the producer may
+//!   retry any of them at a broker that has restarted or copied the log. Apache Kafka keeps only the last one.
+//! * Records without a key are removed. They were written before the topic became compacted.
 
 use super::key_map::{KeyHash, KeyMap};
 use super::transactions::Transactions;
@@ -17,7 +17,7 @@ use crate::log::producer_state::BATCHES_MAX;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// The batches by which a log knows a producer.
+/// The batches that must be kept to preserve a producer's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LastBatches {
     /// Batches of records.
@@ -27,8 +27,8 @@ pub(crate) enum LastBatches {
         newest: i64,
         /// The first offset of the oldest one. `None` if a snapshot named only the newest.
         oldest: Option<i64>,
-        /// Stands in for `oldest`: the last batches that the search for keys has met, oldest first. Unused places are 0, so
-        /// that all batches stay until five were met.
+        /// The fallback for `oldest`: the base offsets of the last batches seen while building the key map, oldest
+        /// first. Unused entries are 0, so that all batches are kept until five were seen.
         seen: [i64; BATCHES_MAX],
     },
     /// The log knows only a marker.
@@ -36,7 +36,7 @@ pub(crate) enum LastBatches {
 }
 
 impl LastBatches {
-    /// The search for keys has met a batch of the producer.
+    /// Records a batch of this producer while the key map is built.
     pub(super) fn note(&mut self, head: &Head) {
         if let Self::Records { seen, .. } = self
             && !head.is_control()
@@ -50,7 +50,7 @@ impl LastBatches {
     fn contain(&self, head: &Head) -> bool {
         match *self {
             Self::Records { epoch, newest, oldest, seen: [seen, ..] } => {
-                // Compaction sees only transactions that have ended, and their batches are not repeated.
+                // Compaction sees only completed transactions, whose batches are not retried.
                 let from = if head.is_transactional() { newest } else { oldest.unwrap_or(seen) };
                 !head.is_control() && head.producer_epoch == epoch && head.base >= from
             }
@@ -65,10 +65,10 @@ pub(super) struct Rules<'a> {
     pub map: &'a KeyMap,
     /// The map knows all keys before it.
     pub mapped_to: i64,
-    /// By id, of producers that the log remembers.
+    /// The last batches of each known producer, by producer id.
     pub producers: &'a BTreeMap<i64, LastBatches>,
     pub now_ms: i64,
-    /// Tombstones and markers go if their delete horizon is not later than this.
+    /// Tombstones and markers are removed if their delete horizon is at or before this time.
     pub expired_ms: i64,
     pub delete_retention_ms: u64,
 }
@@ -86,23 +86,23 @@ struct Candidate {
     place: Range<usize>,
     offset: i64,
     timestamp: i64,
-    /// To be looked up; `None` where it surely is the newest.
+    /// The key hash to look up; `None` if the record is known to be the newest.
     key: Option<KeyHash>,
     is_tombstone: bool,
 }
 
-/// The rest of a batch.
+/// The outcome of compacting a batch.
 #[derive(Debug)]
 pub(super) enum Left {
-    /// All of it: its bytes stay as they are.
+    /// The batch is kept byte for byte.
     Whole,
-    /// Something else in its place.
+    /// A rewritten batch replaces it.
     Changed(ValidBatch),
     Nothing,
 }
 
 impl Rules<'_> {
-    /// Decides about a batch, in the order of the log.
+    /// Applies the rules to a batch. Call it in log order.
     pub fn decide(
         &self,
         head: &Head,
@@ -191,10 +191,10 @@ impl Rules<'_> {
         batch.retained(&records, kept, new_horizon).map(Left::Changed)
     }
 
-    /// The rest of a batch whose records are gone.
+    /// Decides what to keep, for the producer's state, of a batch that loses all its records.
     fn left_for_producer(&self, head: &Head, batch: &ValidBatch) -> Result<Left, BatchError> {
         match self.producers.get(&head.producer).is_some_and(|last| last.contain(head)) {
-            // A marker without its record would not say of which epoch the producer is.
+            // Keep a marker whole, because without its record it would not set the producer's epoch.
             true if head.count == 0 || head.is_control() => Ok(Left::Whole),
             true => batch.emptied().map(Left::Changed),
             false => Ok(Left::Nothing),

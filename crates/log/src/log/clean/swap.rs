@@ -1,24 +1,23 @@
-//! Puts a compacted segment in the place of the ones that it was made of.
+//! Replaces a group of segments with their compacted segment.
 //!
-//! The names are Kafka's, and so is what they mean: once a `.log.swap` is there, the segments whose
-//! offsets it has are replaced, whatever else a crash has left of the steps. These are, each durable
-//! before the next one:
+//! The file names and their meaning are Kafka's: once a `.log.swap` exists, it replaces the segments whose offsets it
+//! covers, no matter which step a crash interrupts. Each step is durable before the next:
 //!
 //! 1. the new files are complete under `.cleaned`;
-//! 2. the journal is told that what it holds of the old segments is in their own files: it must not be
-//!    written into the new one after a crash;
-//! 3. `.cleaned` becomes `.swap`: from here on the new segment counts;
-//! 4. the old files go out of the way (`.deleted`), the new indexes get their names;
-//! 5. the new segment gets its name.
+//! 2. the journal records that the old segments are durable in their own files, so that a replay does not write their
+//!    data into the new one;
+//! 3. `.cleaned` is renamed to `.swap`, which commits the new segment;
+//! 4. the old files are renamed to `.deleted`, and the new indexes get their final names;
+//! 5. the new segment gets its final name.
 //!
-//! The indexes get their names, durably, before the segment does. After a crash in between there is still
-//! a `.log.swap`, and the next start repeats the rest. An index under `.swap` alone means nothing.
+//! The indexes are durably renamed before the segment. After a crash in between, the `.log.swap` still exists, and the
+//! next startup repeats the remaining steps. A `.swap` index without it is ignored.
 //!
-//! A segment whose offsets are too far apart for an index becomes several. Those behind the first get their
-//! `.swap` names before it, and mean nothing until it has its own.
+//! A segment whose offsets are too far apart for an index is split. The later parts are renamed to `.swap` before the
+//! first, and are not valid until the first is renamed too.
 //!
-//! Who reads in an old file goes on reading there: it stays while it is open. From step 4 on the log has
-//! the new segment, and reads it under whichever name it has.
+//! Readers of an old file can continue, because it exists as long as it is open. From step 4 on, the log uses the new
+//! segment under its current name.
 
 use super::output::Cleaned;
 use super::{Cleaning, Phase, Place};
@@ -36,14 +35,14 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
-/// What became of a compaction.
+/// The state of a compaction after the log has taken its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Taken {
-    /// It goes on.
+    /// The compaction has more steps.
     More,
-    /// It is over: [`Log::cleaned_to`] is to be checkpointed.
+    /// The compaction is finished. The caller must checkpoint [`Log::cleaned_to`].
     Finished,
-    /// The log was cut, lost segments or is not to be compacted any more: drop the compaction.
+    /// The log was truncated, has removed segments, or is no longer compacted. Drop the compaction.
     Outdated,
 }
 
@@ -51,14 +50,14 @@ pub enum Taken {
 const INDEXES: [FileKind; 4] =
     [FileKind::OffsetIndex, FileKind::TimeIndex, FileKind::TxnIndex, FileKind::TxnChecksum];
 
-/// A compacted segment on its way into the log. What takes syncs is done beside the log, by whoever
-/// compacts it ([`Swap::go_on`]); whoever has the log only gives names. All that changes or removes
-/// segments otherwise first comes to an end with it ([`Log::end_swap`]).
+/// A compacted segment that is being swapped into the log. The cleaner does the syncs without the log's lock
+/// ([`Swap::go_on`]), and the holder of the lock only renames files. Any other operation that changes or removes
+/// segments must first end the swap ([`Log::end_swap`]).
 #[derive(Debug)]
 pub(in crate::log) struct Swap {
     place: Arc<Place>,
     cleaned: Cleaned,
-    /// Held while the files are worked on. Who has the log may wait for it, never the other way round.
+    /// Held while the files are changed. Lock order: the log's lock first, then this one.
     stage: Mutex<Stage>,
 }
 
@@ -66,18 +65,18 @@ pub(in crate::log) struct Swap {
 enum Stage {
     /// Nothing was done.
     Begun,
-    /// The new segment counts after a crash; the log still has the old ones.
+    /// Recovery would use the new segment, but the log still uses the old ones.
     Announced,
-    /// The log has the new one, under its `.swap` name.
+    /// The log uses the new segment, under its `.swap` name.
     Placed,
-    /// All other names are durable.
+    /// All renames are durable, except the new segment's final one.
     Settled,
-    /// It has its name, or the old ones stay.
+    /// The new segment has its final name, or the swap was rolled back.
     Over,
     Failed(DiskError),
 }
 
-/// The compaction's side of a swap: where it is dropped in the middle, the old segments count again.
+/// The compaction's handle to a swap. Dropping it before the log uses the new segment rolls the swap back.
 #[derive(Debug)]
 pub(super) struct Swapping(Arc<Swap>);
 
@@ -86,7 +85,7 @@ impl Drop for Swapping {
         let mut stage = self.0.stage.lock();
         let is_over = match *stage {
             Stage::Begun => true,
-            // Where that fails the log tries it again, or the new segment counts after a crash.
+            // If the rollback fails, the log retries it, or recovery uses the new segment after a crash.
             Stage::Announced => self.0.withdraw().is_ok(),
             _ => false,
         };
@@ -97,7 +96,7 @@ impl Drop for Swapping {
 }
 
 impl Swapping {
-    /// Does what is next without the log.
+    /// Runs the next step that does not need the log's lock.
     pub fn go_on(&self) {
         self.0.go_on();
     }
@@ -111,7 +110,7 @@ impl Swap {
             Stage::Placed => (self.sync_names(), Stage::Settled),
             _ => return,
         };
-        // The log learns of a failure when it takes over.
+        // The log sees a failure in its next `take_cleaned`.
         *stage = done.map_or_else(Stage::Failed, |()| next);
     }
 
@@ -124,8 +123,8 @@ impl Swap {
         self.cleaned.parts.iter().map(|part| part.files.base)
     }
 
-    /// Has the new segment count, durably. Where there is no room for that it does not, and nothing of
-    /// it is left.
+    /// Durably commits the new segment by renaming it to `.swap`. If the disk is too full for that, the new segment is
+    /// discarded.
     fn announce(&self) -> Result<(), DiskError> {
         let Place { folder, identity, journal, .. } = &*self.place;
         if let (Some(journal), Some(base)) = (journal, self.bases().next()) {
@@ -137,8 +136,8 @@ impl Swap {
                 self.withdraw()?;
                 return Err(error);
             }
-            // Of several the first is the last to count: until it does the old one reaches over the
-            // others, which then mean nothing.
+            // Commit the first part last. Until then the old segment overlaps the other parts, which makes them
+            // invalid.
             if bases.peek().is_some() {
                 self.sync_names()?;
             }
@@ -151,7 +150,7 @@ impl Swap {
         for kind in INDEXES {
             let live = file_path(folder, base, kind);
             match disk.rename(&cleaned_path(&live), &swap_path(&live)) {
-                // One that another compaction has left there would be taken for its own.
+                // Remove any `.swap` index left by an earlier compaction, which would be mistaken for this segment's.
                 Err(error) if error.is_not_found() => {
                     disk.run(&DiskTask::Unlink(swap_path(&live)))?
                 }
@@ -162,22 +161,23 @@ impl Swap {
         disk.rename(&cleaned_path(&live), &swap_path(&live))
     }
 
-    /// Has the old segments count again, durably.
+    /// Durably rolls back to the old segments.
     fn withdraw(&self) -> Result<(), DiskError> {
         let Place { disk, folder, .. } = &*self.place;
         for (place, base) in self.bases().enumerate() {
             remove_swapped(&**disk, folder, base)?;
-            // Without the first the others mean nothing. With it they are a part of the log.
+            // Durably remove the first part first. The others are part of the log while it exists, and invalid without
+            // it.
             if place == 0 {
                 self.sync_names()?;
             }
         }
-        // Once the old one is cut it does not reach over them any more.
+        // Sync these removals too, because after a truncation the old segment would no longer overlap the other parts.
         if self.cleaned.parts.len() > 1 { self.sync_names() } else { Ok(()) }
     }
 }
 
-/// Removes a compacted segment that does not count.
+/// Removes the `.swap` files of an uncommitted compacted segment.
 fn remove_swapped(disk: &dyn Disk, folder: &Path, base: i64) -> Result<(), DiskError> {
     let kinds = [FileKind::Log].into_iter().chain(INDEXES);
     kinds
@@ -186,11 +186,11 @@ fn remove_swapped(disk: &dyn Disk, folder: &Path, base: i64) -> Result<(), DiskE
 }
 
 impl Log {
-    /// Takes over what a compaction has done, whenever that is [`Ready`](super::CleaningStep::Ready). It
-    /// takes no sync: a segment is taken over in three steps, and the compaction syncs in between.
+    /// Takes a compaction's result whenever it is [`Ready`](super::CleaningStep::Ready). This does not sync: a segment
+    /// is swapped in over three calls, and the compaction syncs between them.
     ///
     /// # Errors
-    /// When a file cannot be renamed or synced: the log is offline then, unless only space was missing.
+    /// A file cannot be renamed or synced. The log is then offline, unless the disk was only full.
     pub fn take_cleaned(
         &mut self,
         cleaning: &mut Cleaning,
@@ -235,14 +235,14 @@ impl Log {
         }
     }
 
-    /// Gives the names that are next.
+    /// Performs the next renames of the swap.
     fn advance_swap(&mut self, now_ms: i64) -> Result<(), DiskError> {
         let Some(swap) = self.swap.clone() else { return Ok(()) };
         let mut stage = swap.stage.lock();
         let done = match &*stage {
             Stage::Announced => self.put_in_place(&swap.cleaned, now_ms).map(|()| Stage::Placed),
             Stage::Settled => self.name_swapped(&swap).map(|()| Stage::Over),
-            // Where there was no room, the old segments are what counts.
+            // If the disk was full, the old segments remain valid.
             Stage::Failed(error) if error.lacks_only_room() => {
                 let error = error.clone();
                 self.swap = None;
@@ -258,7 +258,7 @@ impl Log {
             }
             Ok(next) => *stage = next,
             Err(error) => {
-                // Half the names may be given: nothing must be taken back.
+                // Do not roll back, because some of the renames may have happened.
                 *stage = Stage::Failed(error.clone());
                 return Err(self.fail(error));
             }
@@ -266,11 +266,10 @@ impl Log {
         Ok(())
     }
 
-    /// Comes to an end with a swap under way: for whoever changes or removes segments. It may take
-    /// syncs.
+    /// Completes or rolls back a swap in progress. Call it before changing or removing segments. It may sync.
     ///
     /// # Errors
-    /// When it cannot: the log is offline.
+    /// A file operation failed. The log is then offline.
     pub(in crate::log) fn end_swap(&mut self) -> Result<(), DiskError> {
         let Some(swap) = self.swap.take() else { return Ok(()) };
         let mut stage = swap.stage.lock();
@@ -286,12 +285,12 @@ impl Log {
         ended.map_err(|error| self.fail(error))
     }
 
-    /// Has the log go on with the new segment, and takes the old ones out of its way.
+    /// Switches the log to the new segment, and renames the old ones to `.deleted`.
     fn put_in_place(&mut self, cleaned: &Cleaned, now_ms: i64) -> Result<(), DiskError> {
         let first = cleaned.parts.first().map(|part| part.files.base);
         let delay_ms = i64::try_from(self.config.file_delete_delay_ms).unwrap_or(i64::MAX);
         for old in &cleaned.replaces {
-            // Its producers are those at its beginning, which is still one.
+            // Keep the first segment's producer snapshot, because its base offset is still the start of a segment.
             let snapshot = (Some(*old) != first).then_some(FileKind::Snapshot);
             let kinds = FileKind::OF_SEGMENT.into_iter().chain(snapshot);
             self.put_aside(*old, kinds, now_ms.saturating_add(delay_ms))?;
@@ -300,7 +299,7 @@ impl Log {
             let live = self.path(part.files.base, kind);
             rename_if_there(&*self.disk, &swap_path(&live), &live)?;
         }
-        // Whoever else compacts this log has other segments in mind.
+        // Invalidate any other compaction of this log, which refers to the old segments.
         self.removals.fetch_add(1, Ordering::SeqCst);
         self.cursors.clear();
         for old in &cleaned.replaces {
@@ -324,14 +323,14 @@ impl Log {
         Ok(())
     }
 
-    /// Gives the new segment its name.
+    /// Gives the new segment its final name.
     fn name_swapped(&mut self, swap: &Swap) -> Result<(), DiskError> {
         for base in swap.bases() {
             let live = self.path(base, FileKind::Log);
             self.disk.rename(&swap_path(&live), &live)?;
             self.under_swap_name.retain(|other| *other != base);
         }
-        // The next one who removes anything has this durable first.
+        // The next removal must first make this rename durable.
         self.removal_unsynced = true;
         self.sync.folders.insert(self.folder.clone());
         Ok(())
@@ -351,7 +350,7 @@ fn rename_if_there(disk: &dyn Disk, from: &Path, to: &Path) -> Result<(), DiskEr
     }
 }
 
-/// Finishes what a crash has interrupted, durably. Returns whether there was anything.
+/// Durably finishes the swaps that a crash interrupted. Returns whether there were any.
 ///
 /// # Errors
 /// When a file cannot be read or renamed. It can be tried again.
@@ -364,7 +363,7 @@ pub(crate) fn finish_swaps(
     let any = !counting.is_empty() || !void.is_empty();
     if any {
         void.into_iter().try_for_each(|base| remove_swapped(disk, folder, base))?;
-        // After a kill, the name of a segment that counts may not be durable yet.
+        // After a kill, a committed segment's `.swap` name may not be durable yet.
         disk.run(&DiskTask::SyncFolder(folder.to_owned()))?;
     }
     for (base, size) in counting {
@@ -380,7 +379,7 @@ pub(crate) fn finish_swaps(
         }
         for kind in INDEXES {
             rename_if_there(disk, &swap_path(&live(kind)), &live(kind))?;
-            // Where the crash came between the renames of one step.
+            // The index may still be `.cleaned` if the crash came between the renames of one step.
             rename_if_there(disk, &cleaned_path(&live(kind)), &live(kind))?;
         }
         disk.run(&DiskTask::SyncFolder(folder.to_owned()))?;
@@ -390,17 +389,17 @@ pub(crate) fn finish_swaps(
     Ok(any)
 }
 
-/// Compacted segments that have no name yet.
+/// Compacted segments that still have their `.swap` names.
 #[derive(Default)]
 struct Swapped {
-    /// Bases and sizes of those that count.
+    /// The base offsets and sizes of the committed ones.
     counting: Vec<(i64, u64)>,
-    /// Bases of the others.
+    /// The base offsets of the uncommitted ones.
     void: Vec<i64>,
 }
 
-/// Tells which compacted segments count. Of several that one was split into, those behind the first mean
-/// nothing as long as the one before them reaches over them: it is the old one, and too long.
+/// Decides which `.swap` segments are committed. The later parts of a split segment are uncommitted while the preceding
+/// segment overlaps them, because that is still the old, overlong segment.
 fn swapped_segments(
     disk: &dyn Disk,
     folder: &Path,

@@ -1,8 +1,8 @@
-//! Which records belong to aborted transactions, and when a marker may go.
+//! Tracks which records belong to aborted transactions, and when a marker may be removed.
 //!
-//! Records of an aborted transaction go at once. Its marker, like that of a committed one, has to stay
-//! while any batch of the transaction is there, and then for `delete.retention.ms` more: a reader may
-//! have seen the records and not the marker.
+//! Records of an aborted transaction are removed immediately. An abort or commit marker must stay while any batch of
+//! its transaction exists, and then for another `delete.retention.ms`, because a consumer may have read the records but
+//! not the marker.
 
 use crate::log::head::Head;
 use crate::log::marker::Marker;
@@ -13,16 +13,16 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The transactions of a log, as its batches are read from front to back.
 #[derive(Debug, Default)]
 pub(super) struct Transactions {
-    /// First offsets by producer and marker.
+    /// The first offset of each aborted transaction, by producer id and marker offset.
     aborted: BTreeMap<(i64, i64), i64>,
     /// Producers of which a batch was read since their last marker.
     with_batches: BTreeSet<i64>,
     written: Written,
 }
 
-/// The same for what is written, from which the new index of aborted transactions is made: as a
-/// recovery would make it from the batches that are left. The old index must not be copied: it may name a
-/// transaction whose marker is gone, and a reader would then skip all later records of that producer.
+/// The open transactions in the output, from which the new transaction index is built, just as recovery would build it
+/// from the remaining batches. The old index must not be copied: it may list a transaction whose marker was removed,
+/// and a consumer would then skip all later records of that producer.
 #[derive(Debug, Default)]
 struct Written {
     /// First offset of each producer's open transaction, and the other way round.
@@ -53,8 +53,8 @@ impl Transactions {
         }
     }
 
-    /// A control batch was read. Returns whether it may go: it ends nothing of which a batch is there.
-    /// One that was emptied before, and is there for its producer only, may.
+    /// Processes a control batch. Returns whether it may be removed, because no batch of its transaction remains. An
+    /// already emptied control batch, kept only for producer state, may be removed too.
     pub fn end(&mut self, head: &Head, marker: Option<&Marker>) -> bool {
         match marker {
             Some(marker) if marker.ends_transaction().is_none() => false,
@@ -63,7 +63,7 @@ impl Transactions {
         }
     }
 
-    /// A batch stays. Returns what the index has to say of the transaction that it aborts.
+    /// Records a retained batch. For an abort marker, returns the transaction's index entry.
     pub fn note_written(
         &mut self,
         head: &Head,

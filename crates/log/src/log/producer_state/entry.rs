@@ -1,9 +1,9 @@
-//! What a log remembers of one producer.
+//! A log's state for one producer.
 
 use crate::log::head::Head;
 use headwater_types::Offset;
 
-/// Batches remembered of a producer: as many as it may have in flight.
+/// The number of batches kept per producer: as many as it may have in flight.
 pub(crate) const BATCHES_MAX: usize = 5;
 
 /// A batch that a producer appended.
@@ -31,7 +31,7 @@ impl KnownBatch {
 /// At most [`BATCHES_MAX`] batches, oldest first, without an allocation of their own.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct KnownBatches {
-    /// The newest is the last; unused places are in front.
+    /// The newest batch is last, and unused slots are at the front.
     places: [KnownBatch; BATCHES_MAX],
     /// `<= BATCHES_MAX`.
     count: usize,
@@ -87,9 +87,9 @@ pub(crate) struct ProducerEntry {
     /// Latest epoch; -1 before the first.
     pub epoch: i16,
     pub batches: KnownBatches,
-    /// Of the last transaction marker, or -1.
+    /// The coordinator epoch of the last transaction marker, or -1.
     pub coordinator_epoch: i32,
-    /// Of the last batch or marker, or -1.
+    /// The timestamp of the last batch or marker, or -1.
     pub last_timestamp: i64,
     /// Where the open transaction begins.
     pub transaction_first: Option<i64>,
@@ -149,11 +149,11 @@ impl ProducerEntry {
         self.batches.iter().find(same).copied()
     }
 
-    /// Whether a batch may follow on what is known: `Err` carries the last sequence.
+    /// Checks that a batch has the next expected sequence number. `Err` holds the last known one.
     pub fn check_sequence(&self, head: &Head) -> Result<(), i32> {
         let last = self.last_sequence();
         let follows = if self.epoch == -1 {
-            // All of the producer's batches are gone by retention: it goes on where it is.
+            // Accept any sequence, because retention may have removed all of the producer's batches.
             true
         } else if self.epoch != head.producer_epoch {
             head.base_sequence == 0

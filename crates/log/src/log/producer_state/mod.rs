@@ -1,7 +1,7 @@
 //! The state of a log's idempotent and transactional producers.
 //!
-//! A set of batches is checked against a [`Staged`] copy of the producers it touches, and what
-//! changed is taken over only when the batches are in the file.
+//! A set of batches is checked against a [`Staged`] copy of the affected producers. The changes are applied only after
+//! the batches are written.
 
 mod entry;
 mod snapshot;
@@ -26,7 +26,7 @@ pub(crate) struct Producers {
     ongoing: BTreeMap<i64, i64>,
     /// Ended transactions whose marker may not be committed yet: first offset to the marker's.
     ended: BTreeMap<i64, i64>,
-    /// The largest high watermark that was asked about.
+    /// The highest high watermark seen so far.
     committed: AtomicI64,
     /// The transactions in `ended` that begin before it have their markers before `committed`.
     committed_front: AtomicI64,
@@ -47,7 +47,7 @@ pub(crate) struct Ended {
 /// The changes of a set of batches.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Staged {
-    /// By producer, ascending; mostly there is one.
+    /// Sorted by producer id. Usually there is only one.
     changed: Vec<(i64, ProducerEntry)>,
     /// In the order of their markers.
     ended: Vec<Ended>,
@@ -58,12 +58,12 @@ pub(crate) struct Staged {
 pub(crate) enum Verdict {
     /// New: append it.
     New,
-    /// One of the last five: it stands there already.
+    /// A duplicate of one of the producer's last five batches.
     Duplicate(KnownBatch),
 }
 
 impl Producers {
-    /// Another one that remembers the same.
+    /// A copy with the same producer state.
     pub fn copy(&self) -> Self {
         Self {
             by_id: self.by_id.clone(),
@@ -128,8 +128,7 @@ impl Producers {
         entry.history_unknown = false;
     }
 
-    /// Takes over what a batch found in the log did. Nothing is refused. Returns the transaction that
-    /// it aborted.
+    /// Applies a batch from the log without validation. Returns the transaction that it aborts, if any.
     pub fn replay(&mut self, head: &Head, marker: Option<&Marker>) -> Option<AbortedTransaction> {
         if head.producer < 0 {
             return None;
@@ -148,8 +147,8 @@ impl Producers {
         None
     }
 
-    /// Checks a batch that has its place already, and notes in `staged` what it changes. `marker`
-    /// is that of a control batch. With `origin` of `None` (replication) nothing is refused.
+    /// Validates a batch that already has its offsets, and records its changes in `staged`. `marker` is set for a
+    /// control batch. If `origin` is `None` (replication), nothing is rejected.
     pub fn stage(
         &self,
         staged: &mut Staged,
@@ -198,8 +197,7 @@ impl Producers {
         Ok(Verdict::New)
     }
 
-    /// Takes over what was staged, now that the batches are in the log. Returns the aborted
-    /// transactions for the index.
+    /// Applies the staged changes after the batches are written. Returns the aborted transactions for the index.
     pub fn commit(&mut self, staged: Staged) -> Vec<AbortedTransaction> {
         for (producer, entry) in staged.changed {
             if let Some(first) = entry.transaction_first {
@@ -207,12 +205,12 @@ impl Producers {
             }
             self.by_id.insert(producer, entry);
         }
-        // A follower's set may hold whole transactions. They are open at the markers before their own.
+        // A follower's append may hold whole transactions. Each must count as open at the markers before its own.
         self.ongoing.extend(staged.ended.iter().map(|ended| (ended.first, ended.producer)));
         staged.ended.into_iter().filter_map(|ended| self.end(ended)).collect()
     }
 
-    /// A transaction is over; returns what the index has to say of it.
+    /// Completes a transaction. Returns its index entry if it was aborted.
     fn end(&mut self, ended: Ended) -> Option<AbortedTransaction> {
         self.ongoing.remove(&ended.first);
         let committed = self.committed.load(Ordering::Relaxed);
@@ -262,8 +260,8 @@ impl Producers {
         self.ended.retain(|_, marker| *marker >= high_watermark.0);
     }
 
-    /// Forgets producers that have been silent too long and have no open transaction. One whose last
-    /// batch has no timestamp counts as heard of now.
+    /// Expires producers that have been idle too long and have no open transaction. If a producer's last batch has no
+    /// timestamp, its idle time starts now.
     pub fn expire(&mut self, now_ms: i64, expiration_ms: u64) {
         self.by_id.retain(|_, entry| {
             if entry.last_timestamp < 0 {

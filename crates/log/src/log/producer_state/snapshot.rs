@@ -13,10 +13,10 @@ const VERSION: i16 = 1;
 const HEADER_BYTES: usize = 10;
 /// What the CRC covers begins here.
 const CHECKED_FROM: usize = 6;
-/// Bytes of a producer.
+/// The size of one producer's entry.
 pub(crate) const ENTRY_BYTES: usize = 46;
 
-/// One line of a snapshot, as it stands in the file.
+/// One producer's entry in a snapshot file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Line {
     pub producer: i64,
@@ -62,10 +62,10 @@ fn parse_line(bytes: &[u8]) -> Option<Line> {
 }
 
 impl Line {
-    /// What the line says about a producer.
+    /// Converts the entry to producer state.
     pub fn entry(&self) -> ProducerEntry {
         let mut batches = KnownBatches::default();
-        // Before a producer's first batch there may be a marker of its transaction.
+        // A producer may have only a transaction marker, and no batch yet.
         if self.last_offset >= 0 {
             batches.push(KnownBatch {
                 first_sequence: first_sequence(self.last_sequence, self.offset_delta),
@@ -87,7 +87,7 @@ impl Line {
     }
 }
 
-/// Sequences wrap to 0 behind `i32::MAX`.
+/// The first sequence number of a batch. Sequences wrap to 0 after `i32::MAX`.
 pub(crate) fn first_sequence(last_sequence: i32, delta: i32) -> i32 {
     if last_sequence < 0 {
         return -1;
@@ -96,7 +96,7 @@ pub(crate) fn first_sequence(last_sequence: i32, delta: i32) -> i32 {
     (if first < 0 { first + i64::from(i32::MAX) + 1 } else { first }) as i32
 }
 
-/// A file's bytes.
+/// Serialises a snapshot.
 pub(crate) fn to_bytes(producers: &BTreeMap<i64, ProducerEntry>) -> Vec<u8> {
     let mut checked = Vec::with_capacity(4 + producers.len() * ENTRY_BYTES);
     checked.extend(i32::try_from(producers.len()).unwrap_or(i32::MAX).to_be_bytes());

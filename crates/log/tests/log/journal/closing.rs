@@ -22,7 +22,7 @@ fn no_sync_begins_beside_the_last_one() {
     assert!(world.logs.iter().all(|log| log.damage().is_none()));
 }
 
-/// Only Linux syncs a whole file system and tells of errors.
+/// Only Linux can sync a whole file system and report errors.
 #[cfg(target_os = "linux")]
 #[test]
 fn a_clean_stop_syncs_all_that_the_journal_vouches_for_at_once() {

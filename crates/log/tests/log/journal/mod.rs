@@ -1,4 +1,4 @@
-//! The journal of a folder: many logs, one sync, and nothing lost with the power.
+//! The journal of a log directory: one sync covers many logs, and a power loss loses nothing.
 
 mod closing;
 mod real_disk;
@@ -10,7 +10,7 @@ use headwater_types::*;
 use std::path::Path;
 use std::sync::Arc;
 
-/// A folder with open logs.
+/// A log directory with open logs.
 struct World {
     disk: MemoryDisk,
     folder: LogFolder,
@@ -41,7 +41,7 @@ impl World {
         Self { disk, folder, logs, journal_bytes }
     }
 
-    /// The world that is found when the power comes back.
+    /// Reopens the log directory after a power loss.
     fn after(self, fate: Fate) -> Self {
         let logs = self.logs.len() as i32;
         Self::on(self.disk.crash(|_| fate), logs, self.journal_bytes)
@@ -84,7 +84,7 @@ fn the_syncs_of_a_commit_do_not_grow_with_the_logs() {
     for logs in [2, 100] {
         let mut world = World::new(logs, FolderOptions::JOURNAL_BYTES);
         world.append_to_all();
-        // The first one also makes the journal's own name durable.
+        // The first commit also syncs the journal's directory entry.
         assert_eq!(world.commit(), 2, "{logs} logs");
         world.append_to_all();
         assert_eq!(world.commit(), 1, "{logs} logs");
@@ -122,7 +122,8 @@ fn a_log_that_is_dirty_alone_is_synced_in_its_own_file_unless_it_has_little() {
     let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
-    // Its name was only in the journal until now: folder, log folder, and their small files.
+    // So far only the journal made this log durable. This commit syncs the partition directory, the log directory and
+    // their small files.
     world.append(0, 300 * 1024);
     world.commit();
     for (value_bytes, journaled) in [(140_000, 0..200), (120_000, 120_000..121_000)] {
@@ -202,7 +203,7 @@ fn a_journal_goes_round_and_stays_within_its_bounds() {
     for _ in 0..200 {
         world.append_to_all();
         world.commit();
-        // What was left is synced meanwhile, or when it is needed.
+        // The deferred syncs run in the background, or when the journal file is needed again.
         if world.ends()[0] % 3 == 0 {
             while world.disk.run_submitted().is_some() {}
         }
@@ -357,7 +358,7 @@ fn a_recovery_begins_at_the_last_checkpoint() {
     let world = world.after(Fate::Kept);
     assert_eq!(world.ends(), [40]);
     let recovered = world.logs[0].recovered().unwrap();
-    // The checkpoint was behind the 32nd MiB; the walk begins with the batch before it.
+    // The checkpoint was after 32 MiB, and the scan begins with the batch before it.
     assert!(recovered.walked_bytes < 10 << 20, "{recovered:?}");
     let found = world.logs[0].offset_for_timestamp(T0, EndOffset(40)).unwrap().unwrap();
     assert_eq!(found.offset, Offset(0));
@@ -432,8 +433,8 @@ fn few_files_are_kept_open_where_few_are_allowed() {
     }
 }
 
-/// A write that found no room for all of it is cut off again. That must last before the log goes on in
-/// another segment, or half a batch may stand between the two when the power comes back.
+/// A partial write on a full disk is truncated. The truncation must be durable before the log rolls, or a power loss
+/// may leave half a batch between the two segments.
 #[test]
 fn what_a_full_disk_has_cut_short_does_not_come_back() {
     for is_killed in [false, true] {
@@ -464,7 +465,7 @@ fn what_a_full_disk_has_cut_short_does_not_come_back() {
     }
 }
 
-/// A commit that was under way when a clean stop began may end before the last sync does.
+/// The files are synced and closed once they have been idle between two calls of `release_idle_files`.
 #[test]
 fn the_files_of_many_idle_logs_are_synced_once_in_their_own_places() {
     let mut world = World::new(300, 1 << 20);
@@ -547,12 +548,12 @@ fn a_full_disk_fails_no_log_that_is_cut_or_starts_anew() {
             world.commit();
             assert_eq!(world.after(Fate::Lost).ends(), [end + 1], "{room}");
         }
-        // A cut of an empty log needs no room.
+        // Truncating an empty log needs no disk space.
         assert_eq!(refusals > 0, (end, records) != (0, 0), "the disk was full");
     }
 }
 
-/// Asks for a cut that the journal has no room to note.
+/// Attempts a truncation that the journal has no disk space to record.
 fn refuse_a_cut(world: &mut World) {
     world.disk.plan_failures(|plan| plan.capacity_bytes = Some(0));
     assert!(world.logs[0].truncate_to(EndOffset(1), T0).is_err());
@@ -564,7 +565,7 @@ fn a_log_that_was_refused_a_cut_is_as_durable_as_before() {
     let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
     (0..3).for_each(|_| world.append(0, 100));
     world.commit();
-    // After a start the log has no handle of its file.
+    // After a restart, the log has no open file handle.
     let mut world = world.after(Fate::Lost);
     refuse_a_cut(&mut world);
     world.commit();

@@ -1,4 +1,4 @@
-//! The journal on a real file system, where it writes whole blocks past the page cache.
+//! The journal on a real file system, where it writes whole blocks and bypasses the page cache.
 
 use super::*;
 use headwater_log::{DiskOptions, RealDisk};

@@ -1,12 +1,12 @@
-//! A file of the journal that stands for many logs is freed step by step.
+//! A journal file that covers many logs is reclaimed incrementally.
 
 use super::*;
 
 const LOGS: usize = 300;
 const FILE_BYTES: u64 = 64 * 1024;
 
-/// Commits one append to each log in turn. With `has_threads`, the background tasks run after each commit.
-/// Gives the most syncs of one commit, and of the tasks behind one.
+/// Commits one append to each log in turn. With `has_threads`, the background tasks run after each commit. Returns the
+/// maximum number of syncs in one commit, and in the tasks after one commit.
 fn rounds(world: &mut World, appends: std::ops::Range<usize>, has_threads: bool) -> (u64, u64) {
     let (mut of_commit, mut of_tasks) = (0, 0);
     for append in appends {
@@ -32,9 +32,10 @@ fn the_syncs_of_many_logs_are_spread_and_no_commit_waits_for_them() {
     let mut world = World::new(LOGS as i32, FILE_BYTES);
     for start in (0..3_500).step_by(700) {
         let (of_commit, of_tasks) = rounds(&mut world, start..start + 700, true);
-        // The change of the file takes two syncs besides that of the commit.
+        // Switching journal files takes two syncs in addition to the commit's own.
         assert!(of_commit <= 3, "{of_commit}");
-        // A new log needs up to four syncs. The opening takes 5 % of so small a file, so that share is due at once.
+        // A new log needs up to four syncs. The opening frames fill 5 % of such a small journal file, so 5 % of the
+        // syncs are due at once.
         assert!((1..=4 * LOGS as u64 / 20).contains(&of_tasks), "{of_tasks}");
         assert_a_power_cut_takes_nothing(&world);
     }
@@ -53,7 +54,7 @@ fn a_file_stops_growing_if_the_background_syncs_do_not_run() {
     assert_a_power_cut_takes_nothing(&world);
 }
 
-/// Otherwise no deletion could be noted, and the disk would stay full.
+/// Otherwise the journal could not record a deletion, and the disk would stay full.
 #[test]
 fn a_file_that_cannot_grow_on_a_full_disk_gives_way_to_the_other_one() {
     let mut world = World::new(LOGS as i32, FILE_BYTES);
