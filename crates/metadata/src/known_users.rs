@@ -1,11 +1,11 @@
-//! The users and delegation tokens of an image, as a SASL server asks for them.
+//! Provides an image's users and delegation tokens to a SASL server.
 
 use crate::config::ServerConfig;
 use crate::image::Image;
 use headwater_security::sasl::{ScramCredential, ScramHash, TokenCredential, Users, token_hmac};
 use headwater_security::{Principal, Secret};
 
-/// Users among whom each login looks for one with its mechanism.
+/// The maximum number of users that a login searches for a decoy credential with its mechanism.
 const MODELS_TRIED_MAX: usize = 32;
 
 /// The credentials that a node knows at one position of the metadata log.
@@ -21,7 +21,7 @@ impl<'a> KnownUsers<'a> {
         Self { image, token_key: token_key.map(Secret::from) }
     }
 
-    /// Without it delegation tokens are off.
+    /// The secret key for delegation tokens. Without it, they are disabled.
     pub fn token_key(&self) -> Option<&Secret> {
         self.token_key.as_ref()
     }
@@ -42,7 +42,7 @@ impl Users for KnownUsers<'_> {
         self.image.scram_users().take(MODELS_TRIED_MAX).find_map(|user| self.scram(hash, user))
     }
 
-    /// The id of the first broker's first log folder. It is random, unlike many cluster ids, and outlasts restarts.
+    /// The id of the first broker's first log directory. It is random, unlike many cluster ids, and survives restarts.
     fn decoy_key(&self) -> Secret {
         let folder = self.image.brokers().find_map(|broker| broker.log_dirs.first());
         folder.map(ToString::to_string).unwrap_or_default().into()

@@ -1,4 +1,4 @@
-//! What a Headwater cluster is, and how it may change.
+//! The metadata of a Headwater cluster, and the rules for changing it.
 //!
 //! The [`Image`](image::Image) is the whole of a cluster's metadata, immutable and cheap to copy.
 //! A [`Command`](command::Command) asks for a change; [`decide`](decide::decide) answers it with

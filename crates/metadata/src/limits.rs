@@ -1,17 +1,16 @@
-//! Every bound of the metadata, in one place.
+//! All limits of the metadata.
 //!
-//! A command beyond one of them is answered with an error that names it; nothing grows until
-//! memory ends.
+//! A command that exceeds a limit gets an error that names it, so memory use stays bounded.
 
 /// How far the recovery of a quorum lets all epochs jump.
 pub const RECOVERY_EPOCH_JUMP: i32 = 1_000_000;
 
-/// Records that one command may emit. Kafka's bound for one user operation; keeps an entry of the
-/// metadata log, which is written and applied as a whole, at a few MiB.
+/// The maximum number of records per command. It is Kafka's limit for one user operation, and keeps a metadata log
+/// entry, which is written and applied as a whole, at a few MiB.
 pub const RECORDS_PER_COMMAND_MAX: usize = 10_000;
 
-/// Topics, resources or partitions that one command may name. More could never succeed within
-/// [`RECORDS_PER_COMMAND_MAX`], and refused ones cost an answer each.
+/// The maximum number of topics, resources or partitions in one command. More could never succeed within
+/// [`RECORDS_PER_COMMAND_MAX`], and each rejected item still needs a result.
 pub const ITEMS_PER_COMMAND_MAX: usize = 20_000;
 
 /// Partitions of one topic. Each costs about 300 bytes in the image of every node.
@@ -24,20 +23,20 @@ pub const PARTITIONS_PER_CLUSTER_MAX: usize = 1_000_000;
 /// Replicas of one partition. A record lists them all several times.
 pub const REPLICAS_PER_PARTITION_MAX: usize = 1_000;
 
-/// Bytes of one config's value: that of Kafka's own strings in older request versions, so that any
-/// value can be described to any client.
+/// The maximum size of a config value. It is the string limit of Kafka's older request versions, so that any value can
+/// be described to any client.
 pub const CONFIG_VALUE_BYTES_MAX: usize = 32_767;
 
 /// Bytes of one config's name.
 pub const CONFIG_NAME_BYTES_MAX: usize = 255;
 
-/// Bytes of the name of a resource that is no topic (a group, a metrics subscription).
+/// The maximum name size of a resource other than a topic (a group, a metrics subscription).
 pub const RESOURCE_NAME_BYTES_MAX: usize = 32_767;
 
 /// Configs of one resource. Kafka knows about 300 names in all.
 pub const CONFIGS_PER_RESOURCE_MAX: usize = 1_000;
 
-/// Characters of a topic's name (Kafka's bound: the folder `name-partition` must fit 255 bytes).
+/// The maximum length of a topic name (Kafka's limit: the directory name `name-partition` must fit in 255 bytes).
 pub const TOPIC_NAME_CHARS_MAX: usize = 249;
 
 /// Deleted topics whose ids the metadata remembers. If more were deleted while a broker was down, it keeps the files of
@@ -47,29 +46,30 @@ pub const DELETED_TOPICS_KEPT: usize = 10_000;
 /// Producer ids handed to a broker at a time (Kafka's figure).
 pub const PRODUCER_ID_BLOCK: i64 = 1_000;
 
-/// Brokers of a cluster. Each registration is one record and is listed in every Metadata answer.
+/// The maximum number of brokers. Each registration is one record and is listed in every Metadata response.
 pub const BROKERS_MAX: usize = 10_000;
 
-/// Listeners, log folders and features of one broker, each.
+/// The limit for each of a broker's lists: listeners, log directories and features.
 pub const BROKER_LIST_MAX: usize = 1_000;
 
-/// ACLs, SCRAM users, entities with quotas and delegation tokens of a cluster, each.
+/// The cluster's limit for each of ACLs, SCRAM users, quota entities and delegation tokens.
 pub const SECURITY_ENTRIES_MAX: usize = 1_000_000;
 
-/// Delegation tokens that one principal has requested and that have not expired. Each user may create tokens.
+/// The maximum number of unexpired delegation tokens that one principal has requested. It is limited because any user
+/// may create tokens.
 pub const TOKENS_PER_REQUESTER_MAX: usize = 10_000;
 
 /// Mirrors of a cluster.
 pub const MIRRORS_MAX: usize = 100;
 
-/// Failed partitions of a mirrored topic that have a reason of their own. One more fails the whole topic.
+/// The maximum number of partition failures recorded for a mirrored topic. One more fails the whole topic.
 pub const MIRROR_FAILURES_MAX: usize = 16;
 
-/// Characters of such a reason.
+/// The maximum length of a failure's reason, in characters.
 pub const MIRROR_REASON_CHARS_MAX: usize = 300;
 
-/// How far the stop of a mirrored topic raises its leader epochs. A source that lives on must not reach the same epochs,
-/// or a reverse mirror would not see where the logs diverge.
+/// How far stopping a mirrored topic raises its leader epochs. A source that keeps running must not reach the same
+/// epochs, or a reverse mirror would not see where the logs diverge.
 pub const MIRROR_STOP_EPOCH_JUMP: i32 = 1_000;
 
 /// The first mirror moves the next producer id to a random multiple of this.

@@ -5,7 +5,8 @@ use crate::image::FeatureRange;
 /// The feature's name.
 pub const FEATURE: &str = "headwater.version";
 
-/// The level at which a cluster begins. A single node stays there until it needs another, so that the first release can open its folders.
+/// The level of a new cluster. A single node stays at it until it needs a higher one, so that the first release can
+/// open its directories.
 pub const FIRST: i16 = 1;
 
 /// The level that allows records about the members of the quorum.

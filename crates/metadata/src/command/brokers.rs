@@ -3,45 +3,45 @@
 use crate::image::{Endpoint, FeatureRange};
 use headwater_types::{BrokerId, DirectoryId, TopicId, Uuid};
 
-/// Makes a broker's incarnation known. Sent again by the same incarnation, it keeps its epoch.
+/// Registers a broker's incarnation. If the same incarnation registers again, it keeps its epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RegisterBroker {
     /// Its node id.
     pub broker: BrokerId,
-    /// The cluster it belongs to, where its folders name one.
+    /// The cluster id, if its log directories have one.
     pub cluster_id: Option<String>,
-    /// Drawn by its process at its start.
+    /// A random id that the broker process generates at startup.
     pub incarnation_id: Uuid,
     /// Its advertised listeners.
     pub endpoints: Vec<Endpoint>,
-    /// What it can live with.
+    /// The feature levels that it supports.
     pub features: Vec<(String, FeatureRange)>,
-    /// Its rack, where one is configured.
+    /// Its rack, if one is configured.
     pub rack: Option<String>,
-    /// The ids of its log folders.
+    /// The ids of its log directories.
     pub log_dirs: Vec<DirectoryId>,
     /// Whether it starts fenced, as a broker of a larger cluster does until it has caught up. A
     /// single node may start unfenced.
     pub fenced: bool,
 }
 
-/// Changes whether a broker is active. Refused if another incarnation of the broker has registered since, so that
-/// a late command does not hit a broker that has just started.
+/// Changes whether a broker is active. Rejected if another incarnation of the broker has registered since, so that a
+/// late command does not affect a broker that has just started.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ChangeBrokerState {
     /// The broker.
     pub broker: BrokerId,
     /// Its epoch.
     pub broker_epoch: i64,
-    /// What changes.
+    /// The state change.
     pub change: BrokerStateChange,
 }
 
-/// What [`ChangeBrokerState`] changes.
+/// The change that [`ChangeBrokerState`] makes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i32)]
 pub enum BrokerStateChange {
-    /// Takes the broker's leaderships and in-sync places away.
+    /// Removes the broker from its leaderships and ISRs.
     Fence = 0,
     /// Lets the broker lead again.
     Unfence = 1,
@@ -49,17 +49,17 @@ pub enum BrokerStateChange {
     ControlledShutdown = 2,
 }
 
-/// A broker has started with log folders that lack records. The replicas that may lack committed ones are neither in
-/// sync nor eligible as leaders until they have caught up.
+/// Reports that a broker has started with log directories that lack records. Replicas that may lack committed records
+/// are neither in sync nor eligible as leaders until they have caught up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LoseDirectories {
     /// The broker.
     pub broker: BrokerId,
     /// Its epoch.
     pub broker_epoch: i64,
-    /// Empty folders that may have taken the place of lost ones, under their ids.
+    /// Empty log directories that may have replaced lost ones under the same ids.
     pub directories: Vec<DirectoryId>,
-    /// Folders without the proof of a clean stop. They may lack records that were not synced.
+    /// Log directories without a clean shutdown marker. They may lack records that were not synced.
     pub crashed: Vec<DirectoryId>,
     /// Topics whose committed records may not have been synced at the crash, whatever their durability is now.
     pub unsynced: Vec<TopicId>,
@@ -70,7 +70,7 @@ pub struct LoseDirectories {
 /// Hands a broker the next block of producer ids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AllocateProducerIds {
-    /// Who asks.
+    /// The requesting broker.
     pub broker: BrokerId,
     /// Its epoch.
     pub broker_epoch: i64,
@@ -79,39 +79,39 @@ pub struct AllocateProducerIds {
 /// Changes the finalised levels of features: all of them or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UpdateFeatures {
-    /// The wishes.
+    /// The requested updates.
     pub updates: Vec<FeatureUpdate>,
     /// Checks everything and changes nothing.
     pub validate_only: bool,
 }
 
-/// The wished level of one feature.
+/// The requested level of one feature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeatureUpdate {
     /// The feature's name.
     pub name: String,
     /// The level; 0 removes it from the finalised features.
     pub level: i16,
-    /// Which way it may go.
+    /// The direction in which the level may change.
     pub upgrade_type: UpgradeType,
 }
 
-/// Which way a feature's level may go, with Kafka's numbers.
+/// The direction in which a feature's level may change, with Kafka's codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum UpgradeType {
-    /// A number that Kafka does not know.
+    /// A code that Kafka does not define.
     Unknown = 0,
-    /// Upwards only.
+    /// Allows only an upgrade.
     Upgrade = 1,
-    /// Downwards where nothing is lost.
+    /// Allows a downgrade that loses no metadata.
     SafeDowngrade = 2,
-    /// Downwards in any case.
+    /// Allows any downgrade.
     UnsafeDowngrade = 3,
 }
 
 impl UpgradeType {
-    /// The type behind Kafka's number.
+    /// The type for Kafka's code.
     pub const fn from_code(code: i8) -> Self {
         match code {
             1 => Self::Upgrade,

@@ -1,19 +1,18 @@
 //! Commands that set configs.
 
-/// Replaces all that is set for some resources (Kafka's older AlterConfigs).
+/// Replaces all configs of some resources (Kafka's older AlterConfigs).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AlterConfigs {
-    /// In the order of the request; the reply keeps it. Every operation is taken as
-    /// [`ConfigOp::Set`].
+    /// The resources in request order, which the reply keeps. Every operation is treated as [`ConfigOp::Set`].
     pub resources: Vec<ResourceChanges>,
     /// Checks everything and changes nothing.
     pub validate_only: bool,
 }
 
-/// Changes some of what is set for some resources.
+/// Changes individual configs of some resources.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IncrementalAlterConfigs {
-    /// In the order of the request; the reply keeps it.
+    /// The resources in request order, which the reply keeps.
     pub resources: Vec<ResourceChanges>,
     /// Checks everything and changes nothing.
     pub validate_only: bool,
@@ -22,7 +21,7 @@ pub struct IncrementalAlterConfigs {
 /// Changes to one resource: all of them or none.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ResourceChanges {
-    /// Which one.
+    /// The resource to change.
     pub resource: crate::image::ConfigResource,
     /// In the order of the request.
     pub changes: Vec<ConfigChange>,
@@ -33,13 +32,13 @@ pub struct ResourceChanges {
 pub struct ConfigChange {
     /// The config's name.
     pub name: String,
-    /// What to do.
+    /// The operation.
     pub op: ConfigOp,
-    /// The operand; null is allowed with [`ConfigOp::Delete`] alone.
+    /// The operand. Only [`ConfigOp::Delete`] allows null.
     pub value: Option<String>,
 }
 
-/// What to do with a config, with Kafka's numbers.
+/// An operation on a config, with Kafka's codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ConfigOp {
@@ -47,14 +46,14 @@ pub enum ConfigOp {
     Set = 0,
     /// Goes back to the default.
     Delete = 1,
-    /// Adds to a list what it does not hold yet.
+    /// Adds the values that a list does not contain yet.
     Append = 2,
-    /// Takes out of a list.
+    /// Removes values from a list.
     Subtract = 3,
 }
 
 impl ConfigOp {
-    /// The operation behind Kafka's number.
+    /// The operation for Kafka's code.
     pub const fn from_code(code: i8) -> Option<Self> {
         match code {
             0 => Some(Self::Set),
@@ -65,7 +64,7 @@ impl ConfigOp {
         }
     }
 
-    /// As Kafka's messages spell it.
+    /// The name used in Kafka's messages.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Set => "SET",

@@ -1,8 +1,8 @@
-//! What can be asked of the metadata, and what comes back.
+//! Metadata commands and their replies.
 //!
-//! A command is Kafka's admin request freed of the wire: defaults still open (`-1`), names still
-//! to be looked up. Where a request names several things, each has its own outcome in the reply
-//! ([`ItemResult`]), and the others go on without a failed one.
+//! A command is a Kafka admin request without its wire format. Its defaults (`-1`) and names are not resolved yet. If a
+//! request has several items, each has its own outcome in the reply ([`ItemResult`]), and a failed item does not affect
+//! the others.
 
 mod brokers;
 mod configs;
@@ -31,36 +31,36 @@ pub use wire::{WireError, decode_outcome, encode_outcome};
 use crate::image::ConfigResource;
 use headwater_types::{BrokerId, ErrorCode, ProducerId, TopicPartition};
 
-/// A wish to change the metadata.
+/// A request to change the metadata.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Command {
-    /// Fixes the cluster's id and its features: the first leader's first command.
+    /// Sets the cluster id and the initial features. It is the first command of the quorum's first leader.
     ///
     /// It also carries the commands that are newer than this enum. Pass it on unchanged.
     InitializeCluster(InitializeCluster),
-    /// Makes a broker's incarnation known.
+    /// Registers a broker's incarnation.
     RegisterBroker(RegisterBroker),
-    /// The same for a sender that knows the metadata. If another incarnation has registered since, the command gets
-    /// STALE_BROKER_EPOCH. So the late request of a dead process cannot displace its successor.
+    /// Registers a broker that already has the metadata. If another incarnation has registered since, the command gets
+    /// STALE_BROKER_EPOCH. So a dead process's late request cannot displace its successor.
     RegisterBrokerAfter {
         /// The sender.
         registration: RegisterBroker,
         /// The broker's epoch in the sender's metadata, or -1.
         replaced_epoch: i64,
     },
-    /// Forgets a broker.
+    /// Removes a broker's registration.
     UnregisterBroker(BrokerId),
-    /// Takes a broker's leaderships and in-sync places away, whichever incarnation of it is registered.
+    /// Removes a broker from its leaderships and ISRs, regardless of its incarnation.
     FenceBroker(BrokerId),
     /// Lets a broker lead again, whichever incarnation of it is registered.
     UnfenceBroker(BrokerId),
     /// Hands a broker's leaderships over before it stops, whichever incarnation of it is registered.
     ControlledShutdown(BrokerId),
-    /// Does one of these for a certain incarnation.
+    /// Fences, unfences or shuts down a specific incarnation.
     ChangeBrokerState(ChangeBrokerState),
-    /// Tells that a broker's log folders have lost their records.
+    /// Reports that a broker's log directories have lost records.
     LoseDirectories(LoseDirectories),
-    /// Lets a controller vote that observes the quorum.
+    /// Promotes a controller from observer to voter.
     AddVoter(VoterKey),
     /// Makes a voter an observer.
     RemoveVoter(VoterKey),
@@ -68,31 +68,31 @@ pub enum Command {
     DescribeQuorum,
     /// Creates topics.
     CreateTopics(CreateTopics),
-    /// Makes a topic known whose partitions lie in a broker's folders already.
+    /// Creates a topic from partitions that already exist in a broker's log directories.
     AdoptTopic(AdoptTopic),
     /// Deletes topics.
     DeleteTopics(DeleteTopics),
     /// Adds partitions to topics.
     CreatePartitions(CreatePartitions),
-    /// Replaces all that is set for some resources.
+    /// Replaces all configs of some resources.
     AlterConfigs(AlterConfigs),
-    /// Changes some of what is set for some resources.
+    /// Changes individual configs of some resources.
     IncrementalAlterConfigs(IncrementalAlterConfigs),
     /// Changes the finalised levels of features.
     UpdateFeatures(UpdateFeatures),
     /// Hands a broker the next block of producer ids.
     AllocateProducerIds(AllocateProducerIds),
-    /// A leader's wish to change its in-sync set.
+    /// A leader's request to change its ISR.
     AlterPartition(AlterPartition),
-    /// A broker's report of the log folders it put replicas into.
+    /// A broker's report of the log directories that hold its replicas.
     AssignReplicasToDirs(AssignReplicasToDirs),
     /// Moves partitions to other brokers, or cancels such moves.
     ReassignPartitions(ReassignPartitions),
-    /// Elects leaders anew.
+    /// Runs leader elections.
     ElectLeaders(ElectLeaders),
 }
 
-/// Fixes the cluster's id.
+/// Sets the cluster id.
 #[derive(Clone, PartialEq, Eq)]
 pub struct InitializeCluster {
     /// The id that the cluster gets unless it has one.
@@ -101,12 +101,12 @@ pub struct InitializeCluster {
     pub features: Vec<(String, i16)>,
 }
 
-/// What became of a command, by kind.
+/// The result of a command, by kind.
 #[derive(Clone, Debug, PartialEq)]
 pub enum CommandReply {
-    /// It was carried out and there is nothing to tell.
+    /// The command succeeded and returns no data.
     Done,
-    /// The cluster's id: that of the command, or the one it has had before.
+    /// The cluster id: the existing one, or else the one in the command.
     ClusterInitialized {
         /// The id.
         cluster_id: String,
@@ -118,52 +118,52 @@ pub enum CommandReply {
         /// The epoch of its incarnation.
         epoch: i64,
     },
-    /// For each topic of the command in order.
+    /// One result per topic, in the command's order.
     TopicsCreated(Vec<ItemResult<CreatedTopic>>),
-    /// For each topic of the command in order.
+    /// One result per topic, in the command's order.
     TopicsDeleted(Vec<DeletedTopic>),
-    /// For each topic of the command in order.
+    /// One result per topic, in the command's order.
     PartitionsCreated(Vec<ItemResult<()>>),
-    /// For each resource of the command in order.
+    /// One result per resource, in the command's order.
     ConfigsAltered(Vec<(ConfigResource, ItemResult<()>)>),
-    /// Ids from `first` on, `count` of them.
+    /// A block of `count` producer ids that starts at `first`.
     ProducerIds {
         /// The first id.
         first: ProducerId,
-        /// How many.
+        /// The number of ids.
         count: i32,
     },
-    /// For each partition of the command in order.
+    /// One result per partition, in the command's order.
     PartitionsAltered(Vec<(TopicPartition, ItemResult<AlteredPartition>)>),
-    /// For each partition of the command in order.
+    /// One result per partition, in the command's order.
     PartitionsReassigned(Vec<ItemResult<()>>),
-    /// For each replica of the command in order.
+    /// One result per replica, in the command's order.
     ReplicasAssigned(Vec<(TopicPartition, ItemResult<()>)>),
-    /// For each partition of the command in order, or, where it meant all, for those whose
-    /// leader was elected or could not be.
+    /// One result per partition, in the command's order. If the command covered all partitions, only those with a
+    /// successful or failed election are listed.
     LeadersElected(Vec<(TopicPartition, ItemResult<()>)>),
 }
 
-/// What became of one item of a command.
+/// The result of one item of a command.
 pub type ItemResult<T> = Result<T, CommandError>;
 
-/// Why a command, or an item of it, was refused.
+/// The reason why a command, or one of its items, was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}: {}", code.name(), message.as_deref().unwrap_or(code.meaning()))]
 pub struct CommandError {
     /// Kafka's code.
     pub code: ErrorCode,
-    /// Kafka's words where it has some; tools show them.
+    /// Kafka's error message, if it has one. Tools show it.
     pub message: Option<String>,
 }
 
 impl CommandError {
-    /// An error with words of its own.
+    /// An error with a message.
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: Some(message.into()) }
     }
 
-    /// An error that says no more than its code; `message` is then null on the wire.
+    /// An error with only a code. `message` is then null on the wire.
     pub fn bare(code: ErrorCode) -> Self {
         Self { code, message: None }
     }

@@ -2,7 +2,7 @@
 
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicPartition};
 
-/// A leader's wish to change its in-sync sets.
+/// A leader's request to change the ISRs of its partitions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AlterPartition {
     /// The leader.
@@ -13,16 +13,16 @@ pub struct AlterPartition {
     pub partitions: Vec<PartitionAlteration>,
 }
 
-/// The wished in-sync set of one partition.
+/// The proposed ISR of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionAlteration {
-    /// Which one.
+    /// The partition.
     pub partition: TopicPartition,
     /// The epoch in which the sender leads.
     pub leader_epoch: LeaderEpoch,
-    /// The state that the sender has seen.
+    /// The partition epoch that the sender last saw.
     pub partition_epoch: i32,
-    /// The new in-sync set, each with the broker epoch the leader knows (-1: not to be checked).
+    /// The new ISR. Each replica has the broker epoch that the leader knows, or -1 to skip that check.
     pub new_isr: Vec<(BrokerId, i64)>,
     /// Whether the leader is still recovering from an unclean election.
     pub leader_recovering: bool,
@@ -37,16 +37,16 @@ pub struct AlteredPartition {
     pub leader_epoch: LeaderEpoch,
     /// The in-sync set.
     pub isr: Vec<BrokerId>,
-    /// The state's epoch.
+    /// The partition epoch.
     pub partition_epoch: i32,
     /// Whether the leader is still recovering.
     pub leader_recovering: bool,
 }
 
-/// A broker's report of the log folders it put replicas into.
+/// A broker's report of the log directories that hold its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AssignReplicasToDirs {
-    /// Who reports.
+    /// The reporting broker.
     pub broker: BrokerId,
     /// Its epoch.
     pub broker_epoch: i64,
@@ -54,12 +54,12 @@ pub struct AssignReplicasToDirs {
     pub replicas: Vec<ReplicaDirectory>,
 }
 
-/// Where a broker's replica of a partition lies.
+/// The log directory of one replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaDirectory {
     /// The partition.
     pub partition: TopicPartition,
-    /// The folder's id.
+    /// The log directory's id.
     pub directory: DirectoryId,
 }
 
@@ -72,7 +72,7 @@ pub struct ReassignPartitions {
     pub allow_replication_factor_change: bool,
 }
 
-/// The brokers that shall hold a partition.
+/// The target replicas of a partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reassignment {
     /// The topic's name.
@@ -83,16 +83,16 @@ pub struct Reassignment {
     pub replicas: Option<Vec<BrokerId>>,
 }
 
-/// Elects leaders anew.
+/// Runs leader elections.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ElectLeaders {
-    /// What may be elected.
+    /// The type of election.
     pub election: ElectionType,
     /// Which partitions; `None` for all.
     pub partitions: Option<Vec<TopicPartition>>,
 }
 
-/// Who may be elected, with Kafka's numbers.
+/// The type of a leader election, with Kafka's codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i8)]
 pub enum ElectionType {

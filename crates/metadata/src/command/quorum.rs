@@ -2,12 +2,12 @@
 
 use headwater_types::{BrokerId, DirectoryId, EndOffset, LeaderEpoch};
 
-/// A node and its metadata folder (KIP-853).
+/// A node and its metadata log directory (KIP-853).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct VoterKey {
     /// The node.
     pub node: BrokerId,
-    /// The folder's `directory.id`. It is zero until the node has introduced itself.
+    /// The directory's `directory.id`. It is zero until the node has introduced itself.
     pub directory: DirectoryId,
 }
 

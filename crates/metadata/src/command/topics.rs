@@ -1,4 +1,4 @@
-//! Commands that create, widen and delete topics.
+//! Commands that create topics, add partitions and delete topics.
 
 use super::CommandError;
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, ProducerId, TopicId};
@@ -7,7 +7,7 @@ use std::sync::Arc;
 /// Creates topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreateTopics {
-    /// In the order of the request; the reply keeps it.
+    /// The topics in request order, which the reply keeps.
     pub topics: Vec<NewTopic>,
     /// Checks everything and changes nothing.
     pub validate_only: bool,
@@ -20,11 +20,11 @@ pub struct NewTopic {
     pub name: String,
     /// How many partitions; -1 for the default, or with `assignments`.
     pub partitions: i32,
-    /// How many replicas each; -1 for the default, or with `assignments`.
+    /// The replication factor; -1 for the default, or with `assignments`.
     pub replication_factor: i16,
-    /// Who holds which partition, where the caller chooses.
+    /// The replicas of each partition, if the caller assigns them manually.
     pub assignments: Vec<(PartitionIndex, Vec<BrokerId>)>,
-    /// What is set for it; a null value is refused.
+    /// The topic configs. A null value is rejected.
     pub configs: Vec<(String, Option<String>)>,
 }
 
@@ -49,27 +49,27 @@ pub struct CreatedTopic {
     pub name: Arc<str>,
     /// How many partitions it has.
     pub partitions: i32,
-    /// How many replicas each.
+    /// Its replication factor.
     pub replication_factor: i16,
 }
 
 /// Deletes topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DeleteTopics {
-    /// In the order of the request; the reply keeps it.
+    /// The topics in request order, which the reply keeps.
     pub topics: Vec<TopicRef>,
 }
 
-/// A topic by one of its names.
+/// A topic, identified by name or by id.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicRef {
     /// By name.
     Name(String),
-    /// By identity.
+    /// By id.
     Id(TopicId),
 }
 
-/// What became of one topic of [`DeleteTopics`].
+/// The result for one topic of [`DeleteTopics`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeletedTopic {
     /// Its id where known, else [`TopicId::ZERO`].
@@ -83,38 +83,38 @@ pub struct DeletedTopic {
 /// Adds partitions to topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreatePartitions {
-    /// In the order of the request; the reply keeps it.
+    /// The topics in request order, which the reply keeps.
     pub topics: Vec<MorePartitions>,
     /// Checks everything and changes nothing.
     pub validate_only: bool,
 }
 
-/// How far to widen one topic.
+/// The partitions to add to one topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MorePartitions {
     /// The topic's name.
     pub name: String,
-    /// How many partitions it shall have then.
+    /// The new total number of partitions.
     pub count: i32,
-    /// Who holds the new ones, in order, where the caller chooses.
+    /// The replicas of each new partition in order, if the caller assigns them manually.
     pub assignments: Option<Vec<Vec<BrokerId>>>,
 }
 
-/// Makes a topic known of which a broker's folders hold the partitions already.
+/// Creates a topic from partitions that already exist in a broker's log directories.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AdoptTopic {
     /// Its name.
     pub name: String,
-    /// Its identity, which the folders name.
+    /// The topic id stored in its partition directories.
     pub id: TopicId,
-    /// The broker whose folders they are: the only replica.
+    /// The broker that has the partitions. It becomes the only replica.
     pub broker: BrokerId,
-    /// By index, without gaps.
+    /// The partitions by index, without gaps.
     pub partitions: Vec<AdoptedPartition>,
-    /// The largest producer id in its logs: those that another cluster handed out are not handed
-    /// out once more, for the logs know what their owners have sent.
+    /// The largest producer id in its logs. Ids that another cluster assigned must not be assigned again, because the
+    /// logs still have state for those producers.
     pub last_producer: Option<ProducerId>,
-    /// What is set for it.
+    /// The topic configs.
     pub configs: Vec<(String, Option<String>)>,
     /// Checks everything and changes nothing.
     pub validate_only: bool,
@@ -123,8 +123,8 @@ pub struct AdoptTopic {
 /// A partition of [`AdoptTopic`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AdoptedPartition {
-    /// The log folder that it lies in.
+    /// The log directory that holds it.
     pub directory: DirectoryId,
-    /// The latest epoch in its log, where it has one: its leader's will be a higher one.
+    /// The latest leader epoch in its log, if any. The new leader gets a higher one.
     pub last_epoch: Option<LeaderEpoch>,
 }

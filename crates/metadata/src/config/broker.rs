@@ -1,6 +1,6 @@
-//! What is in force for one broker, typed: the numbers that its parts run by.
+//! The effective configs of one broker, as typed values.
 //!
-//! Identity, listeners and folders are not here: they never change while a broker runs, see
+//! The node's identity, listeners and log directories never change while a broker runs, so they are in
 //! [`ServerConfig`](super::ServerConfig).
 
 use super::layers::Layers;
@@ -13,25 +13,26 @@ pub(super) const RACK_AWARE_SELECTOR: &str =
     "org.apache.kafka.common.replica.RackAwareReplicaSelector";
 
 typed_config! {
-    /// The broker configs that running parts read. Times in ms, sizes in bytes.
+    /// The broker configs that subsystems read at runtime. Times are in ms, sizes in bytes.
     #[derive(Clone, Debug, PartialEq)]
     #[non_exhaustive]
     pub struct BrokerConfig from Layers<'_> {
-        /// Of a topic created without a count.
+        /// The default partition count of a new topic.
         num_partitions: i32 = "num.partitions";
-        /// Of a topic created without one; `None` where nobody set it, so that the cluster takes what it can hold.
+        /// The default replication factor of a new topic. If it is unset (`None`), the factor depends on the cluster's
+        /// size.
         default_replication_factor: Option<i16> = "default.replication.factor", if_set;
-        /// `None` where nobody set it.
+        /// `None` if it is not set.
         min_insync_replicas: Option<i32> = "min.insync.replicas", if_set;
         auto_create_topics_enable: bool = "auto.create.topics.enable";
         delete_topic_enable: bool = "delete.topic.enable";
         message_max_bytes: i32 = "message.max.bytes";
-        /// The most that one Fetch answers with.
+        /// The maximum size of a Fetch response.
         fetch_max_bytes: i32 = "fetch.max.bytes";
         fetch_session_slots: usize = "max.incremental.fetch.session.cache.slots";
-        /// Partitions in one DescribeTopicPartitions answer.
+        /// The maximum number of partitions in a DescribeTopicPartitions response.
         max_request_partitions: usize = "max.request.partition.size.limit";
-        /// The largest frame taken.
+        /// The maximum size of a request frame.
         socket_request_max_bytes: usize = "socket.request.max.bytes";
         /// `None` leaves it to the system.
         socket_send_buffer_bytes: Option<usize> = "socket.send.buffer.bytes", socket_buffer;
@@ -42,14 +43,14 @@ typed_config! {
             |from, name| if_set(from, name).unwrap_or(LISTEN_BACKLOG);
         max_connections: usize = "max.connections";
         max_connections_per_ip: usize = "max.connections.per.ip";
-        /// Host name or address to count.
+        /// Maps a host name or address to its connection limit.
         max_connections_per_ip_overrides: BTreeMap<String, usize> = "max.connections.per.ip.overrides",
             |from, name| parse_counts(from.text(name).unwrap_or_default());
-        /// Connections a second.
+        /// In connections per second.
         max_connection_creation_rate: usize = "max.connection.creation.rate";
-        /// Of the listeners that have their own, by name.
+        /// The per-listener overrides, by listener name.
         max_connections_by_listener: BTreeMap<String, usize> = "max.connections", by_listener;
-        /// Of the listeners that have their own, by name.
+        /// The per-listener overrides, by listener name.
         max_connection_creation_rate_by_listener: BTreeMap<String, usize> = "max.connection.creation.rate", by_listener;
         quota_window_num: u64 = "quota.window.num";
         quota_window_size_seconds: u64 = "quota.window.size.seconds";
@@ -59,10 +60,10 @@ typed_config! {
         connections_max_idle_ms: Option<u64> = "connections.max.idle.ms",
             |from, name| from.get::<i64>(name).try_into().ok();
         queued_max_requests: usize = "queued.max.requests";
-        /// Of requests to the controller.
+        /// The timeout of requests to the controller.
         request_timeout_ms: u64 = "request.timeout.ms";
         log_retention_check_interval_ms: u64 = "log.retention.check.interval.ms";
-        /// 0 means never.
+        /// 0 disables scrubbing.
         log_scrub_bytes_per_second: u64 = "log.scrub.bytes.per.second";
         /// `None` for no limit.
         log_unread_cache_bytes: Option<u64> = "log.unread.cache.bytes",
@@ -81,27 +82,27 @@ typed_config! {
         remote_reader_pending_max: usize = "remote.log.reader.max.pending.tasks";
         remote_reader_threads: usize = "remote.log.reader.threads";
         log_cleaner_enable: bool = "log.cleaner.enable";
-        /// Logs that are compacted at the same time.
+        /// The number of logs that are compacted at the same time.
         log_cleaner_threads: usize = "log.cleaner.threads";
         log_cleaner_backoff_ms: u64 = "log.cleaner.backoff.ms";
-        /// Of all cleaners together.
+        /// The total for all cleaner threads.
         log_cleaner_dedupe_buffer_bytes: usize = "log.cleaner.dedupe.buffer.size";
-        /// How full the former may get, 1 being full.
+        /// The maximum fill ratio of the dedupe buffer; 1 means full.
         log_cleaner_dedupe_buffer_load_factor: f64 = "log.cleaner.io.buffer.load.factor";
-        /// Of all cleaners together.
+        /// The total for all cleaner threads.
         log_cleaner_io_buffer_bytes: usize = "log.cleaner.io.buffer.size";
-        /// Of all cleaners together.
+        /// The total for all cleaner threads.
         log_cleaner_io_bytes_per_second: f64 = "log.cleaner.io.max.bytes.per.second";
         log_flush_scheduler_interval_ms: u64 = "log.flush.scheduler.interval.ms";
         log_flush_offset_checkpoint_interval_ms: u64 = "log.flush.offset.checkpoint.interval.ms";
         log_flush_start_offset_checkpoint_interval_ms: u64 = "log.flush.start.offset.checkpoint.interval.ms";
         replica_high_watermark_checkpoint_interval_ms: u64 = "replica.high.watermark.checkpoint.interval.ms";
-        /// The former, if it is set.
+        /// The same interval, or `None` if it is not set explicitly.
         replica_high_watermark_checkpoint_interval_set_ms: Option<u64> =
             "replica.high.watermark.checkpoint.interval.ms", if_set;
-        /// Before the first round of retention, flushes, checkpoints.
+        /// The delay before the first round of retention, flushes and checkpoints.
         log_initial_task_delay_ms: u64 = "log.initial.task.delay.ms";
-        /// As they were named.
+        /// The paths as written in the config.
         cordoned_log_dirs: Vec<String> = "cordoned.log.dirs", list;
         /// `None` for no limit.
         replica_alter_log_dirs_bytes_per_second: Option<u64> = "replica.alter.log.dirs.io.max.bytes.per.second",
@@ -124,7 +125,7 @@ typed_config! {
         log_dir_failure_timeout_ms: u64 = "log.dir.failure.timeout.ms";
         disk_hang_timeout_ms: u64 = "disk.hang.timeout.ms";
         initial_broker_registration_timeout_ms: u64 = "initial.broker.registration.timeout.ms";
-        /// The former, if it is set.
+        /// The same timeout, or `None` if it is not set explicitly.
         initial_broker_registration_timeout_set_ms: Option<u64> = "initial.broker.registration.timeout.ms", if_set;
         controlled_shutdown_enable: bool = "controlled.shutdown.enable";
         /// In bytes a second; `None` for no limit.
@@ -134,22 +135,22 @@ typed_config! {
         /// Whether it sends consumers to a replica in their rack.
         selects_replica_by_rack: bool = "replica.selector.class",
             |from, name| from.text(name).map(str::trim) == Some(RACK_AWARE_SELECTOR);
-        /// Of one fetch by a follower; never negative.
+        /// The maximum wait of a follower's fetch; never negative.
         replica_fetch_wait_max_ms: i32 = "replica.fetch.wait.max.ms", |from, name| from.get::<i32>(name).max(0);
-        /// Of one partition.
+        /// The limit per partition.
         replica_fetch_max_bytes: i32 = "replica.fetch.max.bytes";
-        /// Of all partitions together.
+        /// The limit for all partitions together.
         replica_fetch_response_max_bytes: i32 = "replica.fetch.response.max.bytes";
         replica_fetch_backoff_ms: u64 = "replica.fetch.backoff.ms";
         replica_socket_timeout_ms: u64 = "replica.socket.timeout.ms";
-        /// The former, if it is set.
+        /// The same timeout, or `None` if it is not set explicitly.
         replica_socket_timeout_set_ms: Option<u64> = "replica.socket.timeout.ms", if_set;
         /// `None` if it is not set.
         socket_connection_setup_timeout_set_ms: Option<u64> = "socket.connection.setup.timeout.ms", if_set;
         /// `None` leaves it to the system.
         replica_socket_receive_buffer_bytes: Option<usize> = "replica.socket.receive.buffer.bytes", socket_buffer;
         metadata_snapshot_bytes: u64 = "metadata.log.max.record.bytes.between.snapshots";
-        /// 0 means never by time.
+        /// 0 disables time-based snapshots.
         metadata_snapshot_interval_ms: u64 = "metadata.log.max.snapshot.interval.ms";
         metadata_log_segment_bytes: i32 = "metadata.log.segment.bytes";
         group_initial_rebalance_delay_ms: i32 = "group.initial.rebalance.delay.ms";
@@ -198,7 +199,7 @@ typed_config! {
         offsets_retention_ms: i64 = "offsets.retention.minutes",
             |from, name| from.get::<i64>(name).saturating_mul(60_000);
         offsets_retention_check_interval_ms: i64 = "offsets.retention.check.interval.ms";
-        /// Kafka's number of the codec.
+        /// Kafka's id of the codec.
         offsets_topic_compression_codec: usize = "offsets.topic.compression.codec";
         offsets_topic_num_partitions: i32 = "offsets.topic.num.partitions";
         offsets_topic_replication_factor: i16 = "offsets.topic.replication.factor";
@@ -210,9 +211,8 @@ typed_config! {
     }
 }
 
-/// Connections that may wait to be accepted where nobody set a number. Kafka's 50 are used up by a
-/// burst of clients within a millisecond, and each one beyond waits a second for the system to try
-/// again.
+/// The default listen backlog. A burst of clients fills Kafka's default of 50 within a millisecond, and each further
+/// connection waits a second for the OS to retry.
 pub const LISTEN_BACKLOG: i32 = 1024;
 
 impl BrokerConfig {
@@ -230,12 +230,12 @@ fn list(layers: Layers<'_>, name: &str) -> Vec<String> {
     split_list(layers.text(name).unwrap_or_default())
 }
 
-/// Kafka's default would switch the system's own tuning off, which costs throughput.
+/// Ignores Kafka's default, because it would disable the OS's buffer autotuning and reduce throughput.
 fn socket_buffer(layers: Layers<'_>, name: &str) -> Option<usize> {
     if_set::<i64>(layers, name)?.try_into().ok()
 }
 
-/// `host:count,host:count`; parts that are no such pair were refused before.
+/// Parses `host:count,host:count`. Validation has already rejected malformed pairs.
 fn parse_counts(text: &str) -> BTreeMap<String, usize> {
     text.split(',')
         .filter_map(|pair| {

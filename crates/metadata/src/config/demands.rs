@@ -1,7 +1,7 @@
-//! Demands of Apache Kafka on a broker's settings that go beyond one value.
+//! Apache Kafka's constraints on broker settings that go beyond a single value.
 //!
-//! A broker refuses what Kafka 4.3.1 refuses at its start, in Kafka's words. Where none of the settings
-//! has an effect in Headwater, it starts and warns: such a file may have served it for long.
+//! At startup, a broker rejects the same settings as Kafka 4.3.1, with Kafka's messages. If none of the settings
+//! involved has an effect in Headwater, it only warns, because the file may have been in use for a long time.
 
 use super::doubts::Doubt;
 use super::given::Given;
@@ -40,7 +40,7 @@ impl Relation {
     }
 }
 
-/// What lies between a `min` and a `max` of its own, by the kind of group.
+/// The settings that have their own `min` and `max` settings, by group type.
 const BOUNDED: &[(&str, &[&str])] = &[
     ("consumer", &["heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"]),
     (
@@ -57,7 +57,7 @@ const BOUNDED: &[(&str, &[&str])] = &[
     ("streams", &["heartbeat.interval.ms", "session.timeout.ms", "assignment.interval.ms"]),
 ];
 
-/// The demands that are not met.
+/// The violated constraints.
 #[derive(Default)]
 pub(super) struct Unmet {
     /// The broker cannot start with these.
@@ -66,7 +66,7 @@ pub(super) struct Unmet {
     pub doubts: Vec<Doubt>,
 }
 
-/// Every demand that is not met.
+/// Returns every violated constraint.
 pub(super) fn unmet(given: &Given) -> Unmet {
     let mut demands = Demands { given, unmet: Unmet::default() };
     demands.groups();
@@ -83,12 +83,12 @@ struct Demands<'a> {
 }
 
 impl Demands<'_> {
-    /// Notes what is wrong with `names`: a fault where one of them has an effect, else a doubt.
+    /// Records a violation by the settings `names`: an error if one of them has an effect, otherwise a warning.
     fn refuse(&mut self, names: &[&str], text: impl std::fmt::Display) {
         let has_effect = |name: &&str| {
             ConfigTable::get().broker(name).is_some_and(|spec| spec.status == Status::Works)
         };
-        // An earlier release has started with any values of these, so its files must still work.
+        // An earlier release accepted any values for these, so its config files must still work.
         let is_tolerated =
             |name: &&str| name.starts_with("group.streams.") || name.starts_with("group.share.");
         if names.iter().any(has_effect) && !names.iter().all(is_tolerated) {
@@ -105,13 +105,13 @@ impl Demands<'_> {
         self.unmet.doubts.push(Doubt { place, text });
     }
 
-    /// Where the first of them that was given stands.
+    /// The source location of the first of these settings that is set.
     fn place_of(&self, names: &[&str]) -> Place {
         let given = names.iter().find(|name| self.given.text(name).is_some());
         given.map_or(Place::Program, |name| self.given.place(name))
     }
 
-    /// `None` where one of the values is none, which is told elsewhere.
+    /// Returns `None` if either value is not a number. That error is reported elsewhere.
     fn both(&self, one: &str, other: &str) -> Option<(i64, i64)> {
         Some((self.given.int(one)?, self.given.int(other)?))
     }
@@ -162,7 +162,7 @@ impl Demands<'_> {
             ),
         ] {
             match self.both(wait, other) {
-                // One node has nobody to fetch from, so it always started with these.
+                // Only warn, because a single node does not replicate and has always accepted these values.
                 Some((wait_ms, other_ms)) if wait_ms > other_ms && self.given.is_alone() => {
                     self.doubt(&[wait, other], text);
                 }
@@ -210,8 +210,8 @@ impl Demands<'_> {
         }
     }
 
-    /// With little memory for keys a log would be read anew for every few of them. A program that
-    /// embeds a broker, a simulation for one, may want just that.
+    /// Requires a minimum dedupe buffer, because with a small one the cleaner rereads a log for every few keys. A
+    /// program that embeds a broker, such as a simulation, may set less on purpose.
     fn cleaners(&mut self) {
         let (memory, threads) = ("log.cleaner.dedupe.buffer.size", "log.cleaner.threads");
         let by_program =

@@ -1,5 +1,4 @@
-//! What DescribeConfigs answers: every config of a resource with its value, where that comes from,
-//! and the other settings that would hold without it.
+//! The contents of a DescribeConfigs response: every config of a resource with its value, source and synonyms.
 //!
 //! The rules are Kafka's, oddities included: a topic config whose broker-wide name is unset (say
 //! `log.roll.ms`) shows no synonyms and the source "default", even where `log.roll.hours` was set.
@@ -20,7 +19,7 @@ pub enum ConfigSource {
     DynamicBroker,
     /// The cluster's dynamic default.
     DynamicDefaultBroker,
-    /// What the broker was started with.
+    /// The broker's static config.
     StaticBroker,
     /// The default.
     Default,
@@ -45,7 +44,7 @@ impl ConfigSource {
     }
 }
 
-/// One setting that would hold a config's value, the strongest first.
+/// A setting that can supply a config's value. Synonyms are listed in order of precedence.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Synonym {
     /// The name it is set under.
@@ -61,7 +60,7 @@ pub struct Synonym {
 pub struct DescribedConfig {
     /// Its name.
     pub name: String,
-    /// The value in force; `None` where there is none, or it is sensitive.
+    /// The effective value; `None` if there is none, or if it is sensitive.
     pub value: Option<String>,
     /// Where the value comes from.
     pub source: ConfigSource,
@@ -71,9 +70,9 @@ pub struct DescribedConfig {
     pub sensitive: bool,
     /// Its type; `None` for a name that the table does not have.
     pub config_type: Option<ConfigType>,
-    /// The settings that hold, or would hold, the value; the strongest first.
+    /// The settings that can supply the value, in order of precedence.
     pub synonyms: Vec<Synonym>,
-    /// What it does, in one line.
+    /// A one-line description.
     pub documentation: Option<&'static str>,
 }
 
@@ -173,8 +172,7 @@ fn describe_broker_config(
     }
 }
 
-/// The row that says what a name's value is: a listener's override is of the kind that it
-/// overrides.
+/// The table entry for a name. A listener override uses the entry of the config that it overrides.
 fn spec_of(name: &str) -> Option<&'static ConfigSpec> {
     ConfigTable::get().broker(overridden(name).unwrap_or(name))
 }
@@ -182,7 +180,7 @@ fn spec_of(name: &str) -> Option<&'static ConfigSpec> {
 /// The config that `listener.name.<listener>.<config>` overrides.
 fn overridden(name: &str) -> Option<&str> {
     let config = listener_config(name)?;
-    // Some stand behind the name of a SASL mechanism.
+    // Some names also have a SASL mechanism as a prefix.
     let of_mechanism = PER_MECHANISM.iter().find(|of_mechanism| config.ends_with(**of_mechanism));
     Some(of_mechanism.copied().unwrap_or(config))
 }
@@ -201,8 +199,7 @@ fn is_dynamic(name: &str) -> bool {
     ConfigTable::get().broker(name).is_some_and(|spec| spec.update != ReadOnly)
 }
 
-/// Other broker names that mean the same, the asked one among them, in the order that Kafka lists
-/// them in.
+/// The synonymous broker config names, including `name`, in Kafka's order.
 fn broker_group(name: &str) -> &[&str] {
     match name {
         "log.roll.ms" | "log.roll.hours" => &["log.roll.ms", "log.roll.hours"],
@@ -217,8 +214,8 @@ fn broker_group(name: &str) -> &[&str] {
     }
 }
 
-/// The settings behind one broker config, the strongest first: layer by layer, and within a layer
-/// name by name. What stands before the first setting under the asked name is left out.
+/// The synonyms of one broker config in order of precedence: by layer, then by name. Entries before the first one with
+/// the requested name are left out.
 fn broker_synonyms(name: &str, layers: Layers<'_>) -> Vec<Synonym> {
     let group = broker_group(name);
     let alone = [name];

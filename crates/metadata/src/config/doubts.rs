@@ -1,4 +1,4 @@
-//! Settings that are honoured and will hardly do what their user meant.
+//! Warnings about valid settings that probably do not do what the user intended.
 
 use super::given::Given;
 use super::listeners::{SecurityProtocol, parse_protocol_map};
@@ -10,12 +10,12 @@ use super::table::ConfigTable;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-/// One such setting.
+/// A warning about one suspicious setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Doubt {
     /// Where it was given.
     pub place: Place,
-    /// What it does, and what to write instead.
+    /// The setting's effect, and a suggested fix.
     pub text: String,
 }
 
@@ -25,7 +25,7 @@ impl fmt::Display for Doubt {
     }
 }
 
-/// Settings by which the controller decides, each with its usual value if unset, and its subject.
+/// Settings that the controller uses, each with its usual default and the operations that it affects.
 const OF_CONTROLLERS: [(&str, &str, &str); 4] = [
     ("num.partitions", "1", "topics that an admin client creates"),
     ("default.replication.factor", "3", "topics that an admin client creates"),
@@ -33,7 +33,7 @@ const OF_CONTROLLERS: [(&str, &str, &str); 4] = [
     ("delete.topic.enable", "true", "deletions"),
 ];
 
-/// Everything odd about what was given.
+/// Returns the warnings about all suspicious settings.
 pub(super) fn about(given: &Given) -> Vec<Doubt> {
     let mut doubts = Vec::new();
     let mut doubt = |name: &str, text: String| {
@@ -127,20 +127,20 @@ pub(super) fn about(given: &Given) -> Vec<Doubt> {
     doubts
 }
 
-/// `C:\data` and `D:/data`; the former loses its backslashes in a properties file, or gets control
-/// characters for them.
+/// Matches paths like `C:\data` and `D:/data`. In a properties file, backslashes are dropped or turn into control
+/// characters.
 fn is_of_windows(folder: &str) -> bool {
     let mut characters = folder.chars();
     let drive = characters.next().is_some_and(|c| c.is_ascii_alphabetic());
     (drive && characters.next() == Some(':')) || folder.chars().any(char::is_control)
 }
 
-/// `"/data"`, `~/data` and `${DATA}`.
+/// Matches paths with shell syntax, such as `"/data"`, `~/data` and `${DATA}`.
 fn is_for_a_shell(folder: &str) -> bool {
     folder.starts_with(['"', '\'', '~']) || folder.contains('$')
 }
 
-/// Names each listener for which the file asks for TLS or SASL, if a stronger source has replaced that.
+/// Warns about each TLS or SASL listener in the file that a source with higher precedence has replaced.
 pub(super) fn replaced_security(
     file: &[Setting],
     in_force: &BTreeMap<String, Setting>,
@@ -187,7 +187,7 @@ fn controllers_nobody_listens_on(given: &Given) -> Option<String> {
     names.find(|name| !is_listened_on(name))
 }
 
-/// Says that variables for Apache Kafka's images are there, and are not read.
+/// Warns that environment variables for Apache Kafka's container images are set but ignored.
 pub(super) fn unread(settings: &[Setting]) -> Option<Doubt> {
     let known = |setting: &&Setting| ConfigTable::get().broker(&setting.name).is_some();
     let variables: BTreeSet<&str> = settings
@@ -197,7 +197,7 @@ pub(super) fn unread(settings: &[Setting]) -> Option<Doubt> {
             Place::Environment { variable } => Some(variable.as_str()),
             Place::File { .. } | Place::CommandLine | Place::Program => None,
         })
-        // CLUSTER_ID alone may be anybody's.
+        // CLUSTER_ID alone may belong to another program.
         .filter(|variable| variable.starts_with(KAFKA_PREFIX))
         .collect();
     let variables: Vec<&str> = variables.into_iter().collect();

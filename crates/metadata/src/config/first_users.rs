@@ -11,7 +11,7 @@ use headwater_security::sasl::{SCRAM_ITERATIONS, ScramCredential, ScramHash};
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-/// Bytes of one argument. Its record stays within the bound of all records.
+/// The maximum size of one argument, which keeps its record within the record size limit.
 const TEXT_BYTES_MAX: usize = 8192;
 
 /// Begins the file, and names the version of its format. An encoded [`Extension::AlterScram`] follows.
@@ -85,7 +85,7 @@ impl FromStr for FirstUser {
 }
 
 impl FirstUser {
-    /// The file in a log folder in which `headwater log format` leaves the keys.
+    /// The file in a log directory in which `headwater log format` stores the keys.
     pub const FILE: &str = "first-users";
 
     /// Derives the keys. `random` is the salt, unless the argument has named one.
@@ -126,7 +126,7 @@ impl ServerConfig {
         Ok(())
     }
 
-    /// The users that the environment and the command line name, the weakest first.
+    /// The users from the environment and the command line, lowest precedence first.
     pub fn first_users(&self) -> Vec<FirstUser> {
         let of_image = self.first_users.iter().map(|((hash, name), password)| FirstUser {
             name: name.clone(),

@@ -1,7 +1,6 @@
-//! From settings, each name once, to a checked [`ServerConfig`].
+//! Turns the merged settings into a validated [`ServerConfig`].
 //!
-//! Start reading at [`Given::resolve`]. It goes on after a fault, so that its user hears of all of them
-//! at once.
+//! Start reading at [`Given::resolve`]. It continues after an error, so that the user sees all errors at once.
 
 use super::demands;
 use super::doubts;
@@ -27,20 +26,20 @@ use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
-/// The node's number where nobody gives one.
+/// The node id if none is configured.
 const DEFAULT_NODE_ID: BrokerId = BrokerId(1);
 
-/// All that was given, each name once.
+/// The merged settings, with one value per name.
 pub(super) struct Given {
     settings: BTreeMap<String, Setting>,
 }
 
-/// What is wrong, as far as it was looked.
+/// The errors found so far.
 #[derive(Default)]
 struct Found(Vec<ServerConfigError>);
 
 impl Found {
-    /// The outcome, or something harmless in its place: what follows is looked at all the same.
+    /// Returns the value, or records the error and returns a default so that validation can continue.
     fn keep<T: Default>(&mut self, outcome: Result<T, ServerConfigError>) -> T {
         outcome.unwrap_or_else(|fault| {
             self.add(fault);
@@ -48,7 +47,7 @@ impl Found {
         })
     }
 
-    /// A value that is wrong meets whatever reads it, which may not know its place; it is told once.
+    /// Records an error only once. Several checks may report the same invalid value, some without its source location.
     fn add(&mut self, fault: ServerConfigError) {
         let text = fault.to_string();
         if !self.0.iter().any(|known| known.to_string().ends_with(&text)) {
@@ -75,7 +74,7 @@ impl Given {
         self.text(name).or_else(default).unwrap_or_default()
     }
 
-    /// A whole number, or its default; `None` where the text is none, which is a fault of its own.
+    /// An integer setting or its default. Returns `None` if the text is not an integer, which is reported separately.
     pub fn int(&self, name: &str) -> Option<i64> {
         match ConfigTable::get().broker(name)?.parse(self.text_or_default(name)) {
             Ok(Value::Int(n)) => Some(n),
@@ -83,19 +82,19 @@ impl Given {
         }
     }
 
-    /// Whether a setting is on. A text that is neither true nor false counts as off, and is a fault of its own.
+    /// Whether a setting is true. An invalid boolean counts as false, and is reported separately.
     pub fn is_on(&self, name: &str) -> bool {
         let spec = ConfigTable::get().broker(name);
         let value = spec.and_then(|spec| spec.parse(self.text_or_default(name)).ok());
         value == Some(Value::Bool(true))
     }
 
-    /// Whether this node is a cluster of its own.
+    /// Whether this node is a single-node cluster.
     pub fn is_alone(&self) -> bool {
         self.nodes_count() <= 1 && !self.is_size_open()
     }
 
-    /// Whether the settings describe a cluster without telling the number of its brokers.
+    /// Whether the settings describe a cluster with an unknown number of brokers.
     pub fn is_size_open(&self) -> bool {
         let servers = split_list(self.text(BOOTSTRAP).unwrap_or_default()).len();
         self.roles().len() == 1 || (servers > 1 && self.has_controller_listener())
@@ -108,7 +107,7 @@ impl Given {
         listened.any(|(one, _)| names.iter().any(|name| name.eq_ignore_ascii_case(one)))
     }
 
-    /// How many nodes the cluster has, as far as it is told.
+    /// The number of nodes according to the list of voters, and at least 1.
     pub fn nodes_count(&self) -> usize {
         split_list(self.text(VOTERS).unwrap_or_default()).len().max(1)
     }
@@ -122,9 +121,9 @@ impl Given {
         ServerConfigError::Value { place: self.place(name), problem }
     }
 
-    /// Checks everything; under `strict` a name that is not known is a fault.
+    /// Validates all settings. With `strict`, an unknown name is an error.
     pub fn resolve(mut self, strict: bool) -> Result<ServerConfig, Faults> {
-        // Older versions of Kafka take it as "choose one".
+        // In older versions of Kafka, -1 means "generate an id".
         if self.text("broker.id") == Some("-1") && self.text("node.id").is_none() {
             self.settings.remove("broker.id");
         }
@@ -162,7 +161,8 @@ impl Given {
             Some("") | None => log_dirs.first().cloned().unwrap_or_default(),
             Some(dir) => PathBuf::from(dir),
         };
-        // A controller has no partitions. Its metadata folder needs the lock and the identity of a log folder.
+        // A controller has no partitions, but its metadata directory needs the lock and the identity of a log
+        // directory.
         let log_dirs =
             if roles.contains(&Role::Broker) { log_dirs } else { vec![metadata_log_dir.clone()] };
         let log_dirs_create = self.is_on("log.dirs.create.enable");
@@ -215,7 +215,7 @@ impl Given {
         })
     }
 
-    /// `None` where a number is wrong, which is a fault of its own.
+    /// Returns `None` if an id is not a number, which is reported separately.
     fn node_id(&self) -> Result<Option<BrokerId>, ServerConfigError> {
         let number = |name| match self.text(name) {
             Some(text) => text.parse::<i32>().map(Some),
@@ -246,7 +246,7 @@ impl Given {
         if roles.is_empty() { BTreeSet::from([Role::Broker, Role::Controller]) } else { roles }
     }
 
-    /// Somebody must be able to connect.
+    /// Rejects connection limits that allow no connection at all.
     fn check_connections(&self) -> Result<(), ServerConfigError> {
         let overrides = self.text(PER_IP_OVERRIDES).unwrap_or_default();
         if self.int(PER_IP) != Some(0) || !overrides.is_empty() {
@@ -332,8 +332,8 @@ impl Given {
         Ok(advertised)
     }
 
-    /// The listener between brokers: as named, else the first of the wanted protocol, else the
-    /// first. (Kafka insists on one named PLAINTEXT where nothing is said.)
+    /// The inter-broker listener: the configured one, else the first with the configured protocol, else the first. (By
+    /// default, Kafka requires one named PLAINTEXT.)
     fn inter_broker(&self, advertised: &[Listener]) -> Result<String, ServerConfigError> {
         let wanted = self.text("inter.broker.listener.name").filter(|name| !name.is_empty());
         if let Some(wanted) = wanted {
@@ -365,7 +365,7 @@ impl Given {
         Ok(of_protocol.or(advertised.first()).map(|l| l.name.clone()).unwrap_or_default())
     }
 
-    /// The log folders as they were written.
+    /// The log directories as written in the config.
     pub fn log_dirs_text(&self) -> &str {
         self.text("log.dirs").or_else(|| self.text("log.dir")).unwrap_or(DEFAULT_LOG_DIR)
     }
@@ -415,7 +415,7 @@ impl Given {
         }
     }
 
-    /// `node.id` and `broker.id` are one: whoever is told the one is shown the other, as in Kafka.
+    /// `node.id` and `broker.id` are synonyms. As in Kafka, setting one also sets the other.
     fn fill_in_synonyms(&mut self) {
         for (from, to) in [("node.id", "broker.id"), ("broker.id", "node.id")] {
             if let (Some(setting), false) =
@@ -428,7 +428,7 @@ impl Given {
     }
 }
 
-/// Checks one value against the table, and against ranges that Kafka checks outside of its own.
+/// Checks one value against the table, and against the ranges that Kafka checks outside its config definitions.
 fn check(spec: &ConfigSpec, setting: &Setting) -> Result<(), ServerConfigError> {
     let value = |problem| ServerConfigError::Value { place: setting.place.clone(), problem };
     let parsed = spec.parse(&setting.value).map_err(value)?;
@@ -454,19 +454,19 @@ fn check(spec: &ConfigSpec, setting: &Setting) -> Result<(), ServerConfigError> 
     }
 }
 
-/// The id stands in a properties file of each log folder, where other characters may have a meaning.
+/// The id is stored in a properties file in each log directory, where other characters may be special.
 fn may_be_in_cluster_id(c: char) -> bool {
     c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-')
 }
 
-/// Names that are not known, as one fault.
+/// Reports all unknown names as one error.
 fn refuse_unknown(warnings: &[Warning]) -> Result<(), ServerConfigError> {
     let is_unknown = |warning: &&Warning| matches!(warning, Warning::Unknown { .. });
     let unknown: Vec<Warning> = warnings.iter().filter(is_unknown).cloned().collect();
     if unknown.is_empty() { Ok(()) } else { Err(ServerConfigError::Unknown(unknown)) }
 }
 
-/// The listeners of a broker, sorted by what they are for.
+/// The listeners of a broker, grouped by purpose.
 #[derive(Default)]
 struct Network {
     listeners: Vec<Listener>,

@@ -1,4 +1,4 @@
-//! The rules of group configs: each within bounds that are broker configs themselves.
+//! Validates group configs. Their bounds are broker configs.
 
 use super::layers::{Layers, Overrides, as_int, default_value};
 use super::problem::ConfigProblem;
@@ -38,7 +38,7 @@ pub(super) fn check_group(layers: Layers<'_>, overrides: &Overrides) -> Result<(
     Ok(())
 }
 
-/// Refuses a name that can never take dead letters, because it would stall the group.
+/// Rejects a name that can never be a dead letter topic, because it would stall the group.
 ///
 /// The prefix and the topic's configs may change later, so the brokers check those.
 fn check_dead_letter_topic(overrides: &Overrides) -> Result<(), ConfigProblem> {
@@ -51,8 +51,8 @@ fn check_dead_letter_topic(overrides: &Overrides) -> Result<(), ConfigProblem> {
     Err(ConfigProblem::invalid_value(name, topic, why))
 }
 
-/// `consumer.session.timeout.ms` lies between `group.consumer.min.session.timeout.ms` and
-/// `group.consumer.max.session.timeout.ms`, where there are such; so do the others.
+/// Checks a value against its bounds, if it has any. For example, `consumer.session.timeout.ms` must be between
+/// `group.consumer.min.session.timeout.ms` and `group.consumer.max.session.timeout.ms`.
 fn check_bounds(layers: Layers<'_>, name: &str, n: i64) -> Result<(), ConfigProblem> {
     let Some((kind, rest)) = name.split_once('.') else { return Ok(()) };
     let rest = rest.strip_prefix("num.").unwrap_or(rest);

@@ -1,7 +1,7 @@
 //! The security variables that the start scripts of Kafka's container images turn into settings.
 //!
-//! Apache's and Confluent's images name files in one folder. Bitnami's image has fixed file names and lists of users.
-//! A setting under Kafka's own name wins over these variables. Bitnami's default password is never used.
+//! Apache's and Confluent's images name files in one directory. Bitnami's image has fixed file names and lists of
+//! users. A setting under Kafka's own name overrides these variables. Bitnami's default password is never used.
 
 use super::jaas_file;
 use super::listeners::SecurityProtocol;
@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 
 const SECRETS_FOLDER: &str = "/etc/kafka/secrets";
 
-/// Variables that name a file in that folder, each with the setting that gets its path or its content.
+/// Variables that name a file in `SECRETS_FOLDER`, each with the setting that gets its path or its content.
 const SECRET_FILES: [(&str, &str); 5] = [
     ("KAFKA_SSL_KEYSTORE_FILENAME", "ssl.keystore.location"),
     ("KAFKA_SSL_TRUSTSTORE_FILENAME", "ssl.truststore.location"),
@@ -28,7 +28,7 @@ const SECRET_FILES: [(&str, &str); 5] = [
 /// Users mount their files into either folder.
 const BITNAMI_FOLDERS: [&str; 2] = ["/bitnami/kafka/config", "/opt/bitnami/kafka/config"];
 
-/// With `_FILE` behind it, each names a file that holds the value.
+/// With the suffix `_FILE`, each variable names a file that holds the value.
 const BITNAMI_VARIABLES: [&str; 11] = [
     "KAFKA_CERTIFICATE_PASSWORD",
     "KAFKA_CLIENT_LISTENER_NAME",
@@ -48,7 +48,7 @@ const MECHANISMS: &str = "sasl.enabled.mechanisms";
 /// A name and a password.
 type User = (String, String);
 
-/// The variables of the images that are no settings of Kafka.
+/// The container images' variables that are not Kafka settings.
 pub(super) struct Images<'a> {
     variables: BTreeMap<String, String>,
     is_bitnami: bool,
@@ -74,7 +74,7 @@ impl<'a> Images<'a> {
         images
     }
 
-    /// Adds the settings and the JAAS file that the listeners need. An open node reads no file.
+    /// Adds the settings and the JAAS file that the listeners need. A node without TLS or SASL reads no file.
     pub fn apply(&self, server: &mut ServerConfig) -> Result<(), String> {
         let listeners = server.listeners_in_use();
         if listeners.iter().any(|one| one.protocol().uses_tls()) {
@@ -108,7 +108,7 @@ impl<'a> Images<'a> {
             };
             let path = format!("{SECRETS_FOLDER}/{}", file.trim());
             let text = match name.ends_with(".password") {
-                // Some users put the password itself into the variable.
+                // Keep the path out of the error, because some users put the password itself into the variable.
                 true => self.outside.text(&path).map_err(|why| {
                     why.replacen(&path, &format!("that {variable} names in {SECRETS_FOLDER}"), 1)
                 })?,

@@ -1,8 +1,8 @@
-//! The layers of settings below a topic, and how a value is found in them.
+//! The layers of broker configs that a topic inherits from, and the lookup of values in them.
 //!
-//! Upper layers win: this broker's dynamic overrides, the cluster's dynamic defaults, what the
-//! broker was started with, the table's default. A layer holds texts; whatever gets into one was
-//! checked against the table before, so a text that does not parse is skipped like one not set.
+//! In order of precedence: this broker's dynamic overrides, the cluster's dynamic defaults, the static config, the
+//! table's default. Layers hold strings that were already validated against the table, so a value that does not parse
+//! is treated as unset.
 
 use super::secrets::Hidden;
 use super::server::ServerConfig;
@@ -16,10 +16,10 @@ pub type Overrides = crate::image::Configs;
 /// No overrides.
 pub(super) static NONE: Overrides = Overrides::new();
 
-/// All the layers below a topic, as one broker sees them.
+/// All the config layers that a topic inherits from on one broker.
 #[derive(Clone, Copy)]
 pub struct Layers<'a> {
-    /// What the broker was started with.
+    /// The broker's static config.
     pub server: &'a ServerConfig,
     /// The dynamic configs of the broker resource without a name.
     pub cluster_default: &'a Overrides,
@@ -38,18 +38,18 @@ impl<'a> fmt::Debug for Layers<'a> {
 }
 
 impl<'a> Layers<'a> {
-    /// What the broker was started with, and nothing dynamic.
+    /// Only the static config, without dynamic overrides.
     pub fn at_start(server: &'a ServerConfig) -> Layers<'a> {
         Layers { server, cluster_default: &NONE, broker: &NONE }
     }
 
-    /// The text in force of one broker config, its default included; other names for the same
-    /// thing (`log.retention.hours` for `log.retention.ms`) are not looked at.
+    /// The effective text of one broker config, including its default. Synonyms (`log.retention.hours` for
+    /// `log.retention.ms`) are ignored.
     pub fn text(&self, name: &str) -> Option<&'a str> {
         self.set_text(name).or_else(|| ConfigTable::get().broker(name)?.default_text())
     }
 
-    /// The text in force of one broker config where somebody set it.
+    /// The effective text of one broker config, if it is set explicitly.
     pub fn set_text(&self, name: &str) -> Option<&'a str> {
         [self.broker, self.cluster_default, self.server.given()]
             .into_iter()

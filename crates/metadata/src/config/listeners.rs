@@ -1,13 +1,13 @@
 //! `listeners`, `advertised.listeners` and `listener.security.protocol.map`.
 //!
-//! A listener is written `NAME://host:port`; the name is looked up in the protocol map. The rules
-//! and the wording of refusals are Kafka's.
+//! A listener is written `NAME://host:port`, and the name is looked up in the protocol map. The rules and the error
+//! messages are Kafka's.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr};
 
-/// How the bytes of a listener are wrapped.
+/// The security protocol of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SecurityProtocol {
     /// Plain TCP.
@@ -31,7 +31,7 @@ impl SecurityProtocol {
         }
     }
 
-    /// Kafka's number.
+    /// Kafka's id of the protocol.
     pub const fn id(self) -> i16 {
         match self {
             SecurityProtocol::Plaintext => 0,
@@ -59,12 +59,12 @@ impl SecurityProtocol {
     }
 }
 
-/// One address that a broker listens on or tells its clients to come to.
+/// An address that a broker listens on or advertises to clients.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
     /// Its name, in capitals.
     pub name: String,
-    /// How its bytes are wrapped.
+    /// Its security protocol.
     pub security_protocol: SecurityProtocol,
     /// A host name or address, IPv6 without brackets; empty means all interfaces (where it is
     /// listened on) or this machine's own name (where it is advertised).
@@ -86,7 +86,7 @@ impl fmt::Display for Listener {
 /// Why a list of listeners cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ListenerError {
-    /// Nothing to listen on.
+    /// The list is empty.
     #[error(
         "Configuration '{config}' must not be empty. Valid values include: any non-empty value"
     )]
@@ -108,7 +108,7 @@ pub enum ListenerError {
     Unreadable {
         /// `listeners` or `advertised.listeners`.
         config: &'static str,
-        /// The part.
+        /// The invalid list entry.
         text: String,
     },
     /// Nothing before `://`.
@@ -116,7 +116,7 @@ pub enum ListenerError {
     NoName {
         /// `listeners` or `advertised.listeners`.
         config: &'static str,
-        /// The part.
+        /// The invalid list entry.
         text: String,
     },
     /// A port that no TCP listener can have.
@@ -124,7 +124,7 @@ pub enum ListenerError {
     Port {
         /// `listeners` or `advertised.listeners`.
         config: &'static str,
-        /// The part.
+        /// The invalid list entry.
         text: String,
     },
     /// A name that the protocol map lacks.
@@ -138,7 +138,7 @@ pub enum ListenerError {
         /// The listener's name.
         name: String,
     },
-    /// Two of one name.
+    /// Two listeners have the same name.
     #[error("{config}: Each listener must have a different name, listeners: {listeners}")]
     SameName {
         /// `listeners` or `advertised.listeners`.
@@ -146,7 +146,7 @@ pub enum ListenerError {
         /// The whole list.
         listeners: String,
     },
-    /// Two on one port.
+    /// Two listeners have the same port.
     #[error(
         "{config}: Each listener must have a different port, listeners: {listeners} (one IPv4 and \
          one IPv6 address may share a port)"
@@ -157,13 +157,13 @@ pub enum ListenerError {
         /// The whole list.
         listeners: String,
     },
-    /// A part of the map that is no `NAME:PROTOCOL`.
+    /// An entry of the map is not of the form `NAME:PROTOCOL`.
     #[error(
         "listener.security.protocol.map: {text} is not of the form NAME:PROTOCOL, e.g. \
          INTERNAL:PLAINTEXT"
     )]
     MapPart {
-        /// The part.
+        /// The invalid entry.
         text: String,
     },
     /// A protocol that does not exist.
@@ -175,7 +175,7 @@ pub enum ListenerError {
         /// The protocol's name as it was given.
         protocol: String,
     },
-    /// A protocol that is not built. All four are, so this error no longer occurs.
+    /// A protocol that is not implemented. All four are implemented now, so this error no longer occurs.
     #[error(
         "listener {name} uses {protocol}, which is not yet supported: only PLAINTEXT listeners \
          work so far"
@@ -186,7 +186,7 @@ pub enum ListenerError {
         /// The protocol's name.
         protocol: &'static str,
     },
-    /// An address that clients cannot come to.
+    /// An advertised address that clients cannot connect to.
     #[error(
         "advertised.listeners cannot use the nonroutable meta-address 0.0.0.0. Use a routable IP \
          address. (set advertised.listeners to what clients shall connect to)"
@@ -204,7 +204,7 @@ pub enum ListenerError {
         /// The names that are listened on.
         valid: String,
     },
-    /// The listener between brokers is none of those advertised.
+    /// The inter-broker listener is not advertised.
     #[error(
         "inter.broker.listener.name must be a listener name defined in advertised.listeners. The \
          valid options based on currently configured listeners are {valid}"
@@ -236,9 +236,9 @@ pub(super) fn parse_protocol_map(text: &str) -> Result<ProtocolMap, ListenerErro
 /// Whether two listeners of one list may have the same port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Ports {
-    /// Each its own, as must be where they are listened on.
+    /// Each listener needs its own port, as in `listeners`.
     Distinct,
-    /// As it comes, e.g. advertised behind one load balancer.
+    /// Ports may repeat, for example if they are advertised behind one load balancer.
     MayRepeat,
 }
 
@@ -266,7 +266,7 @@ pub(super) fn parse_listeners(
     Ok(listeners)
 }
 
-/// `NAME://host:port`; the host may stand in brackets, and may be missing.
+/// Parses `NAME://host:port`. The host may be in brackets or missing.
 fn parse_one(
     config: &'static str,
     text: &str,
@@ -300,7 +300,7 @@ fn parse_one(
     Ok(Listener { name, security_protocol, host: host.to_owned(), port })
 }
 
-/// Each its own port, but for 0 and for a pair of one IPv4 and one IPv6 address.
+/// Whether all ports are distinct. Port 0 may repeat, and one IPv4 and one IPv6 address may share a port.
 fn ports_fit(listeners: &[Listener]) -> bool {
     let mut hosts_by_port: BTreeMap<u16, Vec<&str>> = BTreeMap::new();
     for listener in listeners.iter().filter(|l| l.port != 0) {

@@ -1,14 +1,13 @@
 //! Configuration: the one table of all configs, and everything that is derived from it.
 //!
-//! Why it exists: a broker's settings come from a file, the environment and the command line; a
-//! topic's come from its own overrides over the cluster's over the broker's. Kafka's clients read
-//! all of that back through DescribeConfigs, with types, sources and synonyms, and alter it with
-//! rules and error texts of their own. One table ([`ConfigTable`]) says what there is; this module
-//! checks, resolves, describes and documents by it, and does no I/O.
+//! A broker's settings come from a file, the environment and the command line. A topic's own overrides take precedence
+//! over the cluster's settings, and those over the broker's static ones. Kafka's clients read them through
+//! DescribeConfigs, with types, sources and synonyms, and expect specific rules and error messages when they alter
+//! them. One table ([`ConfigTable`]) defines all configs. This module uses it to validate, resolve, describe and
+//! document them, and does no I/O.
 //!
-//! Start reading at [`ServerConfig`] (what a broker is started with), [`TopicConfig`] and
-//! [`BrokerConfig`] (what is in force), [`describe_topic`] (what clients are told), and
-//! [`TableRules`] (what clients may set).
+//! Start reading at [`ServerConfig`] (the static config), [`TopicConfig`] and [`BrokerConfig`] (the effective values),
+//! [`describe_topic`] (DescribeConfigs), and [`TableRules`] (the validation of clients' changes).
 
 mod broker;
 mod demands;

@@ -1,4 +1,4 @@
-//! What a user should know about a setting that a broker can still be started with.
+//! Warnings about settings that do not prevent the broker from starting.
 
 use super::of_listener::row_of;
 use super::sources::Place;
@@ -8,7 +8,7 @@ use super::topic::broker_names;
 use headwater_types::nearest;
 use std::fmt;
 
-/// Something odd about a setting.
+/// A warning about a setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Warning {
     /// No config has that name.
@@ -20,7 +20,7 @@ pub enum Warning {
         /// The name that was probably meant.
         nearest: Option<&'static str>,
     },
-    /// It steers something that Headwater does not have.
+    /// The setting controls a feature that Headwater does not have.
     Inapplicable {
         /// The name.
         name: String,
@@ -40,7 +40,7 @@ pub enum Warning {
         name: String,
         /// Where it was given.
         place: Place,
-        /// What to do instead.
+        /// The suggested fix.
         instead: &'static str,
     },
     /// A node whose settings name no quorum does not listen for controllers.
@@ -78,7 +78,7 @@ impl fmt::Display for Warning {
     }
 }
 
-/// Names that older Kafka files hold, and what to do about them.
+/// Settings from older Kafka versions, each with advice for the user.
 const REMOVED: &[(&str, &str)] = &[
     ("zookeeper.", "Headwater needs no ZooKeeper, delete the line"),
     ("advertised.host.name", USE_ADVERTISED),
@@ -117,10 +117,10 @@ const USE_LISTENERS: &str = "write listeners=PLAINTEXT://HOST:PORT";
 const USE_ADVERTISED: &str = "write advertised.listeners=PLAINTEXT://HOST:PORT";
 const USE_QUOTAS: &str = "Kafka sets quotas with kafka-configs instead";
 
-/// Beginnings of names whose rest the user chooses.
+/// Prefixes of names whose suffix the user chooses.
 const OPEN_ENDED: &[&str] = &["listener.name.", "rlmm.config.", "rsm.config."];
 
-/// What to say about a setting, if anything.
+/// The warning for a setting, if any.
 pub(super) fn note(name: &str, place: &Place) -> Option<Warning> {
     let (name, place) = (name.to_owned(), place.clone());
     if let Some(spec) = row_of(&name) {
@@ -143,7 +143,7 @@ pub(super) fn note(name: &str, place: &Place) -> Option<Warning> {
     if OPEN_ENDED.iter().any(|open| name.starts_with(open)) {
         return Some(Warning::NotYet { name, place });
     }
-    // A topic's config has another name here.
+    // For a topic config, suggest the name of the corresponding broker config.
     let of_topic = broker_names(&name).first().map(|broker| broker.name);
     let known = ConfigTable::get().brokers().map(|spec| spec.name);
     let nearest = of_topic.or_else(|| nearest(&name, known));

@@ -8,7 +8,7 @@ use super::server::ServerConfig;
 use super::spec::{ConfigSpec, split_list};
 use super::table::ConfigTable;
 
-/// How the settings begin that a listener takes from its node.
+/// The prefixes of the settings that a listener inherits from its node.
 const INHERITED: [&str; 4] = ["ssl.", "sasl.", "connection", "max.connection"];
 
 pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
@@ -30,7 +30,7 @@ pub(super) const CLIENT_AUTH: &str = "ssl.client.auth";
 pub struct ListenerSettings {
     name: String,
     protocol: SecurityProtocol,
-    /// Without their prefix.
+    /// The listener's own settings, without their prefix.
     own: Hidden,
     inherited: Hidden,
 }
@@ -46,8 +46,8 @@ impl ListenerSettings {
         self.protocol
     }
 
-    /// The text of a setting, if it is set for this listener or for the node. A SASL mechanism may stand in front of
-    /// the name, as in `plain.sasl.jaas.config`.
+    /// The text of a setting, if it is set for this listener or for the node. The name may have a SASL mechanism as a
+    /// prefix, as in `plain.sasl.jaas.config`.
     pub fn get(&self, name: &str) -> Option<String> {
         self.own(name).or_else(|| trimmed(&self.inherited.0, name))
     }
@@ -63,7 +63,8 @@ impl Layers<'_> {
     pub fn listener(&self, name: &str) -> ListenerSettings {
         let name = name.to_ascii_uppercase();
         let (mut own, mut inherited) = (Hidden::default(), Hidden::default());
-        // An earlier release has stored any dynamic setting, and none of those may weaken the listener.
+        // An earlier release stored arbitrary dynamic settings. Filter them, so that none weakens the listener's
+        // security.
         let dynamic =
             self.cluster_default.iter().chain(self.broker).filter(|(name, _)| is_dynamic(name));
         for (setting, text) in self.server.given().iter().chain(dynamic) {
@@ -74,7 +75,7 @@ impl Layers<'_> {
             }
         }
         let protocol = self.server.protocol_of(&name);
-        // KIP-684: clients that log in need a certificate only if their listener itself says so.
+        // KIP-684: SASL clients need a certificate only if the listener's own setting requires one.
         if protocol == SecurityProtocol::SaslSsl {
             inherited.0.remove(CLIENT_AUTH);
         }
@@ -93,7 +94,7 @@ impl ServerConfig {
         trimmed(self.given(), name)
     }
 
-    /// The names in `controller.listener.names`. A node connects to controllers as the first one says.
+    /// The names in `controller.listener.names`. A node uses the first one to connect to controllers.
     pub fn controller_listener_names(&self) -> Vec<String> {
         let names = self.setting("controller.listener.names").unwrap_or_default();
         split_list(&names.to_ascii_uppercase())
@@ -107,7 +108,7 @@ impl ServerConfig {
         own.chain(of_controllers).map(|name| self.listener_settings(&name)).collect()
     }
 
-    /// A broker has no controller listener, and finds its protocol in the map.
+    /// A listener's protocol. A broker-only node has no controller listener, so it looks that protocol up in the map.
     fn protocol_of(&self, name: &str) -> SecurityProtocol {
         let mut own = self.listeners.iter().chain(&self.controller_listeners);
         let mapped = || {
@@ -130,13 +131,13 @@ fn trimmed(settings: &Overrides, name: &str) -> Option<String> {
     settings.get(name).map(|text| text.trim().to_owned())
 }
 
-/// The part of a setting's name behind `listener.name.LISTENER.`.
+/// The part of a setting's name after `listener.name.LISTENER.`.
 pub(super) fn strip_listener<'a>(setting: &'a str, listener: &str) -> Option<&'a str> {
     let (name, rest) = setting.strip_prefix("listener.name.")?.split_at_checked(listener.len())?;
     rest.strip_prefix('.').filter(|_| name.eq_ignore_ascii_case(listener))
 }
 
-/// The row of a setting, also if a listener's prefix and a SASL mechanism stand in front of its name.
+/// The table entry of a setting, even if its name has a listener prefix and a SASL mechanism.
 pub(super) fn row_of(name: &str) -> Option<&'static ConfigSpec> {
     let table = ConfigTable::get();
     let Some(rest) = name.strip_prefix("listener.name.") else { return table.broker(name) };

@@ -1,4 +1,4 @@
-//! The files and environment variables that settings refer to. The program hands both in.
+//! The files and environment variables that settings refer to. The calling program supplies both.
 
 use super::secrets::Hidden;
 use headwater_settings::internal::{Source, check_path, file_text};
@@ -14,7 +14,7 @@ pub(super) struct Outside {
     variables: Hidden,
 }
 
-/// Functions cannot be compared, so the reader of files does not count.
+/// Ignores `files`, because functions cannot be compared.
 impl PartialEq for Outside {
     fn eq(&self, other: &Self) -> bool {
         self.variables == other.variables
@@ -34,7 +34,7 @@ impl Outside {
         self.variables.0.get(name).map(AsRef::as_ref)
     }
 
-    /// A file that cannot be read counts too, so that its reader reports the reason.
+    /// Whether a file exists. An unreadable file counts too, so that the later read reports the error.
     pub fn has_file(&self, path: &str) -> bool {
         let is_missing = |error: io::Error| error.kind() == io::ErrorKind::NotFound;
         self.files.is_some_and(|read| !read(path).is_err_and(is_missing))

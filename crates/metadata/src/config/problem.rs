@@ -1,9 +1,9 @@
-//! What is wrong with a config, as the client is told.
+//! Config errors as reported to the client.
 
 use headwater_types::ErrorCode;
 use std::fmt;
 
-/// A config that cannot be accepted: Kafka's error code and Kafka's words.
+/// A rejected config, with Kafka's error code and message.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct ConfigProblem {

@@ -1,7 +1,7 @@
-//! Settings that protect a cluster, and that Headwater cannot honour.
+//! Security and policy settings that Headwater cannot honour.
 //!
-//! A broker that passed over one of them would be open where its user has closed it, so it does not
-//! start. The broker checks key stores and login modules when it reads them.
+//! Ignoring one of them would remove a protection that the user configured, so the broker refuses to start. The broker
+//! checks key stores and login modules when it reads them.
 
 use super::doubts::Doubt;
 use super::listeners::{SecurityProtocol, parse_protocol_map};
@@ -18,14 +18,15 @@ use std::collections::BTreeMap;
 const AUTHORIZER: &str = "authorizer.class.name";
 const PROTOCOL_MAP: &str = "listener.security.protocol.map";
 
-/// Each with what a broker without it would do.
+/// The unsupported settings, each with the consequence of ignoring it.
 const PROTECTIONS: &[(&str, &str)] = &[
     ("create.topic.policy.class.name", "clients could create topics against the policy"),
     ("alter.config.policy.class.name", "clients could change configs against the policy"),
     ("client.quota.callback.class", "only the quotas of kafka-configs would apply"),
 ];
 
-/// Parts of Java that a closed node cannot replace: the setting, the values that change nothing, and the remedy.
+/// Java components that a secured node cannot replace: the setting, the values that change nothing, and the suggested
+/// fix.
 const JAVA_PARTS: &[(&str, &[&str], &str)] = &[
     (
         "principal.builder.class",
@@ -45,7 +46,7 @@ const JAVA_PARTS: &[(&str, &[&str], &str)] = &[
 
 const USE_STORES: &str = "use stores of the type JKS, PKCS12 or PEM";
 
-/// Refuses a protection that was asked for; one without a value is none.
+/// Rejects an unsupported protection setting, unless its value is empty.
 pub(super) fn check(setting: &Setting) -> Result<(), ServerConfigError> {
     match missing(&setting.name, &setting.value) {
         Some(why) => Err(ServerConfigError::NotYetSupported(format!("{}: {why}", setting.place))),
@@ -53,7 +54,8 @@ pub(super) fn check(setting: &Setting) -> Result<(), ServerConfigError> {
     }
 }
 
-/// Refuses a key whose lines have become settings of their own. The warnings about unknown names would show it.
+/// Rejects a multi-line private key whose lines were parsed as separate settings. Otherwise the warnings about unknown
+/// names would print the key.
 pub(super) fn torn_key(setting: &Setting) -> Option<ServerConfigError> {
     let Setting { name, value, .. } = setting;
     let is_torn = name == "-----END" && value.contains("PRIVATE KEY");
@@ -70,7 +72,7 @@ fn missing(name: &str, value: &str) -> Option<String> {
     (!value.trim().is_empty()).then_some(why)
 }
 
-/// Why a running broker cannot take a setting, if it asks for a protection.
+/// Returns an error message if this is a security setting that a running broker cannot apply.
 pub(super) fn needs_restart(name: &str, value: &str) -> Option<String> {
     let row = row_of(name).filter(|_| !value.trim().is_empty())?;
     let is_refused = match row.name {
@@ -90,7 +92,7 @@ pub(super) fn needs_restart(name: &str, value: &str) -> Option<String> {
     is_refused.then_some(why)
 }
 
-/// Checks the settings against the listeners and the authorizer. Adds doubts to `server`, and returns the faults.
+/// Checks the settings against the listeners and the authorizer. Adds warnings to `server`, and returns the errors.
 pub(super) fn check_node(
     server: &mut ServerConfig,
     settings: &BTreeMap<String, Setting>,
@@ -164,10 +166,11 @@ pub(super) fn check_node(
     faults
 }
 
-/// Checks one setting of a closed node.
+/// Checks one setting of a node that uses TLS, SASL or an authorizer.
 fn check_value(Setting { name, value, .. }: &Setting) -> Result<(), String> {
     let (Some(row), value) = (row_of(name), value.trim()) else {
-        // A prefix that lacks its listener, for example. Confluent's settings are for its HTTP ports.
+        // Catch a misspelt `ssl.client.auth`, such as a prefix without a listener name. Confluent's settings are
+        // exempt, because they are for its HTTP ports.
         return match name.contains("client.auth")
             && name.contains("ssl.")
             && !name.starts_with("confluent.")

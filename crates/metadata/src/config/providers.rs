@@ -6,7 +6,7 @@ use super::sources::Setting;
 use headwater_settings::internal::{PROVIDERS, Providers, Secrets};
 use std::collections::BTreeMap;
 
-/// Replaces all references to the listed providers, and returns the faults.
+/// Replaces all references to the listed providers, and returns the errors.
 pub(super) fn resolve(
     settings: &mut BTreeMap<String, Setting>,
     outside: &Outside,

@@ -1,4 +1,4 @@
-//! The controllers that decide the metadata together, as `controller.quorum.*` and `process.roles` name them.
+//! The metadata quorum, as configured by `controller.quorum.*` and `process.roles`.
 
 use super::doubts::Doubt;
 use super::given::Given;
@@ -35,7 +35,7 @@ pub(super) type Voters = BTreeMap<BrokerId, VoterAddress>;
 pub(super) const VOTERS: &str = "controller.quorum.voters";
 pub(super) const BOOTSTRAP: &str = "controller.quorum.bootstrap.servers";
 
-/// The settings `controller.quorum.*` that name no nodes.
+/// The `controller.quorum.*` settings other than the lists of nodes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct QuorumSettings {
@@ -55,7 +55,7 @@ pub struct QuorumSettings {
 
 impl QuorumSettings {
     pub(super) fn of(given: &Given) -> Self {
-        // A value that is no duration is a fault of its own.
+        // An invalid duration is reported separately.
         let ms = |name| given.int(name).map_or(0, i64::unsigned_abs);
         Self {
             auto_join_enable: given.is_on("controller.quorum.auto.join.enable"),
@@ -93,15 +93,15 @@ impl ServerConfig {
         has_others && self.uses_quorum_network()
     }
 
-    /// The loopback host on which the controller listens instead of all interfaces. The usual file of a single node
-    /// names its controller by such a host only, and its user does not expect a port that takes new members.
+    /// The loopback host on which the controller listens instead of all interfaces. A typical single-node config refers
+    /// to its controller only by a loopback host, and its user does not expect an open port that accepts new members.
     pub fn controller_loopback(&self) -> Option<&str> {
         let own = self.advertised_controller.as_ref().filter(|own| is_loopback(&own.host))?;
         let is_single = self.is_broker() && !self.names_other_controllers();
         (is_single && is_wildcard(&self.controller_listeners.first()?.host)).then_some(&own.host)
     }
 
-    /// The number of brokers that the settings promise: the voters of a node with both roles, else one.
+    /// The number of brokers that the settings imply: the number of voters on a node with both roles, otherwise one.
     pub fn promised_brokers(&self) -> usize {
         if self.roles.len() == 1 { 1 } else { self.voters.len().max(1) }
     }
@@ -122,8 +122,9 @@ fn leads_to(address: &VoterAddress, own: &Listener) -> bool {
     is_host && own.port == address.port
 }
 
-/// Looks for a port for `clients` among the addresses of the quorum. It is an error if a list of several certainly
-/// names one. Otherwise it is a doubt, because other machines may have other ports, and a lone node needs no address.
+/// Checks whether a quorum address uses the port of a listener in `clients`. It is an error if a list of several
+/// addresses certainly points at such a listener. Otherwise it is a warning, because other machines may use other
+/// ports, and a single node needs no address.
 pub(super) fn check_ports(
     given: &Given,
     voters: &Voters,
@@ -165,9 +166,9 @@ fn is_wildcard(host: &str) -> bool {
     host.is_empty() || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
 
-/// Where other nodes reach a controller listener: as advertised, else as among the voters, else where it listens. A
-/// listener on all interfaces takes the bootstrap server that has its port and a loopback host or one of this
-/// node's broker.
+/// The address at which other nodes reach a controller listener: the advertised one, else its entry among the voters,
+/// else its bind address. A listener on all interfaces uses the bootstrap server that has its port and either a
+/// loopback host or a host that this node advertises.
 pub(super) fn advertised_controller(
     listener: &Listener,
     advertised: &[Listener],
@@ -199,7 +200,8 @@ pub(super) fn parse_bootstrap(given: &Given) -> Result<BTreeSet<VoterAddress>, S
     servers.ok_or_else(|| given.bad(BOOTSTRAP, "expected host:port, e.g. localhost:9093"))
 }
 
-/// A node with one role must have the listeners of that role alone, and must know its place.
+/// A node with a single role must have only that role's listeners, and an explicit node id. A broker also needs the
+/// quorum's addresses.
 pub(super) fn check_roles(
     given: &Given,
     clients: &[Listener],
@@ -226,7 +228,7 @@ pub(super) fn parse_voters(given: &Given, node_id: BrokerId) -> Result<Voters, S
         let Some((id, address)) = parse_voter(part) else {
             return Err(given.bad(VOTERS, "expected id@host:port, e.g. 1@localhost:9093"));
         };
-        // The address of a node that is alone is never used.
+        // A single node never uses its own voter address.
         if parts.len() > 1 || !is_controller {
             check_reachable(&address).map_err(|why| given.bad(VOTERS, &why))?;
         }
@@ -267,7 +269,7 @@ fn parse_voter(text: &str) -> Option<(BrokerId, VoterAddress)> {
     Some((BrokerId(id), parse_address(address)?))
 }
 
-/// Reads `host:port`; the host may stand in brackets.
+/// Parses `host:port`. The host may be in brackets.
 fn parse_address(text: &str) -> Option<VoterAddress> {
     let (host, port) = text.rsplit_once(':')?;
     let host = host.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(host);

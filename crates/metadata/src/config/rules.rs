@@ -1,7 +1,7 @@
-//! Which configs a resource may have: the table's checks, and what goes beyond one value.
+//! Validates a resource's configs: the table's checks, and constraints across several values.
 //!
-//! [`TableRules`] are what decisions about alterations ask. The codes and texts of refusals are those
-//! of Apache Kafka 4.3.1.
+//! The controller validates config changes with [`TableRules`]. The error codes and messages are those of Apache Kafka
+//! 4.3.1.
 
 use super::groups::check_group;
 use super::layers::{Layers, Overrides};
@@ -18,13 +18,13 @@ use crate::image::{ConfigResource, ConfigResourceKind, Configs};
 use headwater_settings::internal::parse_terms;
 use std::collections::BTreeMap;
 
-/// A cleaner's memory for keys is to be larger.
+/// Each cleaner thread's dedupe buffer must be larger than this.
 pub(super) const CLEANER_BYTES_MIN: i64 = 1 << 20;
 
-/// Which broker resource configs belong to.
+/// The broker resource that a set of configs belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BrokerScope {
-    /// One broker's own.
+    /// A single broker.
     OneBroker,
     /// The default of all brokers: the resource without a name.
     ClusterDefault,
@@ -36,8 +36,8 @@ impl BrokerScope {
     }
 }
 
-/// The table's rules, within the bounds that are settings themselves: none of those can change while a
-/// broker runs. The default are those of Apache Kafka.
+/// The table's rules, plus the bounds that come from static broker settings. By default, the bounds are those of Apache
+/// Kafka.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TableRules {
     server: ServerConfig,
@@ -85,8 +85,8 @@ impl ConfigRules for TableRules {
     }
 }
 
-/// The row of a config that alterations may treat as a list. Kafka knows no types of group and
-/// client-metrics configs there.
+/// The table entry that decides whether an alteration may treat a config as a list. Kafka has no types for group and
+/// client-metrics configs here.
 fn altered(resource: &ConfigResource, name: &str) -> Option<&'static ConfigSpec> {
     match resource.kind {
         ConfigResourceKind::Topic => ConfigTable::get().topic(name),
@@ -101,7 +101,7 @@ impl TableRules {
         Self { server }
     }
 
-    /// With little memory for keys a log would be read anew for every few of them.
+    /// Requires a minimum dedupe buffer, because with a small one the cleaner rereads a log for every few keys.
     fn check_cleaners(&self, overrides: &Overrides) -> Result<(), ConfigProblem> {
         let both = ["log.cleaner.dedupe.buffer.size", "log.cleaner.threads"];
         if !both.iter().any(|name| overrides.contains_key(*name)) {
@@ -191,7 +191,7 @@ pub(super) const PER_LISTENER_ONLY: &[&str] = &[
 const CLUSTER_WIDE_LISTENER: &[&str] =
     &["max.connection.creation.rate", "max.connections", "num.network.threads"];
 
-/// The config behind `listener.name.<listener>.<config>`.
+/// Extracts the config name from `listener.name.<listener>.<config>`.
 pub(super) fn listener_config(name: &str) -> Option<&str> {
     name.strip_prefix("listener.name.")?.split_once('.').map(|(_, config)| config)
 }
@@ -274,7 +274,7 @@ fn validate_broker_value(name: &str, text: &str) -> Result<(), ConfigProblem> {
         ("log.retention.ms", Value::Int(0)) => {
             demand("log.retention.ms must be unlimited (-1) or, greater than or equal to 1")
         }
-        // Kafka's answer is "/ by zero".
+        // Kafka fails with "/ by zero" here.
         ("log.cleaner.threads", Value::Int(0)) => demand("log.cleaner.threads must be at least 1"),
         ("log.roll.ms", Value::Int(n)) if n < 1 => {
             demand("log.roll.ms must be greater than or equal to 1")
@@ -286,8 +286,8 @@ fn validate_broker_value(name: &str, text: &str) -> Result<(), ConfigProblem> {
     }
 }
 
-/// Refuses a new setting that protects the cluster and would have no effect. One that an
-/// earlier release stored does not stand in the way of other changes.
+/// Rejects a new security setting that would have no effect. A setting that an earlier release stored does not block
+/// other changes.
 fn check_protections(wanted: &Overrides, existing: &Overrides) -> Result<(), ConfigProblem> {
     let mut changed = wanted.iter().filter(|(name, value)| existing.get(*name) != Some(*value));
     match changed.find_map(|(name, value)| protections::needs_restart(name, value)) {
@@ -316,7 +316,7 @@ fn check_min_insync(
     }
 }
 
-/// What a client-metrics subscription can match clients by.
+/// The attributes by which a client-metrics subscription can match clients.
 const MATCHES: &[&str] = &[
     "client_instance_id",
     "client_id",

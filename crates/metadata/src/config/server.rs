@@ -1,8 +1,8 @@
-//! What one broker is started with.
+//! The static config of one broker.
 //!
-//! [`ServerConfigBuilder`] takes the sources, [`ServerConfigBuilder::build`] checks every setting
-//! against the table (see `given`) and gives a [`ServerConfig`] that cannot be half right. Nothing is
-//! read from disk, network or environment here: texts come in.
+//! [`ServerConfigBuilder`] collects the sources. [`ServerConfigBuilder::build`] checks every setting against the table
+//! (see `given`) and returns a fully valid [`ServerConfig`]. This module does not access the disk, network or
+//! environment itself: the caller passes in the text.
 
 use super::doubts::{self, Doubt};
 use super::given::Given;
@@ -26,12 +26,12 @@ use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-/// What a node does in the cluster; `process.roles`.
+/// A node's role in the cluster (`process.roles`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Role {
     /// Keeps partitions and serves clients.
     Broker,
-    /// Takes part in deciding the metadata.
+    /// Takes part in the metadata quorum.
     Controller,
 }
 
@@ -44,7 +44,7 @@ pub struct MetricsListener {
     pub port: u16,
 }
 
-/// Everything one broker is started with, checked.
+/// The validated static config of one broker.
 ///
 /// ```
 /// use headwater_metadata::config::ServerConfig;
@@ -66,26 +66,25 @@ pub struct ServerConfig {
     pub(super) outside: Outside,
     /// The passwords of the SCRAM users that a new cluster begins with.
     pub(super) first_users: BTreeMap<(ScramHash, String), Secret>,
-    /// Further ones, from `--add-scram`.
+    /// Additional initial users, from `--add-scram`.
     pub(super) added_users: Vec<super::FirstUser>,
-    /// The keys of all first users. The shell derives them, because salts are random.
+    /// The SCRAM credentials of all initial users. The shell derives them, because salts are random.
     #[doc(hidden)]
     pub first_credentials: Vec<crate::extension::ScramChange>,
     /// `node.id`, or its older name `broker.id`.
     pub node_id: BrokerId,
     /// `process.roles`; both where it is not given.
     pub roles: BTreeSet<Role>,
-    /// Where clients and other brokers are listened for; empty only on a node that is no broker.
+    /// The listeners for clients and other brokers; empty only on a node without the broker role.
     pub listeners: Vec<Listener>,
-    /// Where clients are told to come to; empty only on a node that is no broker. A host may be empty (this
-    /// machine's name) and a port may be 0 (the one that was bound).
+    /// The addresses advertised to clients; empty only on a node without the broker role. A host may be empty (this
+    /// machine's name) and a port may be 0 (the bound port).
     pub advertised_listeners: Vec<Listener>,
     /// Listeners of controllers. The first is advertised. All listen, if [`ServerConfig::uses_quorum_network`].
     pub controller_listeners: Vec<Listener>,
-    /// `controller.quorum.voters`: the nodes that decide the metadata. Empty, or only this node, where
-    /// it is alone.
+    /// `controller.quorum.voters`. On a single node, it is empty or lists only this node.
     pub voters: BTreeMap<BrokerId, VoterAddress>,
-    /// Where other nodes are told that this node's controller is. Host and port are as in `advertised_listeners`.
+    /// The controller address that this node advertises to other nodes. Host and port are as in `advertised_listeners`.
     pub advertised_controller: Option<Listener>,
     /// `controller.quorum.bootstrap.servers`.
     pub bootstrap_controllers: BTreeSet<VoterAddress>,
@@ -93,79 +92,79 @@ pub struct ServerConfig {
     pub quorum: QuorumSettings,
     /// The listener that brokers use between themselves.
     pub inter_broker_listener: String,
-    /// `log.dirs`, or `log.dir`; never empty, no two alike.
+    /// `log.dirs`, or `log.dir`; never empty, and without duplicates.
     pub log_dirs: Vec<PathBuf>,
-    /// `metadata.log.dir`, or the first of the log folders.
+    /// `metadata.log.dir`, or the first log directory.
     pub metadata_log_dir: PathBuf,
     /// `cluster.id`: the id that a new cluster gets.
     pub cluster_id: Option<String>,
-    /// `log.dirs.create.enable`: whether a start may begin a new log folder.
+    /// `log.dirs.create.enable`: whether the broker may initialise a new log directory at startup.
     pub log_dirs_create: bool,
     /// `broker.rack`.
     pub rack: Option<String>,
     /// `metrics.listener`; `None` where it is turned off.
     pub metrics_listener: Option<MetricsListener>,
-    /// `metrics.remote.changes`: whether clients on other machines may change something there.
+    /// `metrics.remote.changes`: whether clients on other machines may make changes through the metrics listener.
     pub metrics_remote_changes: bool,
-    /// `worker.threads`; `None` takes one a processor core.
+    /// `worker.threads`; `None` means one per CPU core.
     pub worker_threads: Option<usize>,
-    /// What the user should know, and could still be started with.
+    /// Warnings about settings that do not prevent startup.
     pub warnings: Vec<Warning>,
-    /// Settings that are honoured and will hardly do what was meant.
+    /// Valid settings that probably do not do what the user intended.
     pub doubts: Vec<Doubt>,
 }
 
-/// Why a broker cannot be started with what was given.
+/// A config error that prevents the broker from starting.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ServerConfigError {
     /// A source cannot be read.
     #[error(transparent)]
     Source(#[from] SourceError),
-    /// A value does not fit its config.
+    /// A value is invalid for its config.
     #[error("{place}: {problem}")]
     Value {
         /// Where it was given.
         place: Place,
-        /// What is wrong.
+        /// The validation error.
         problem: ConfigProblem,
     },
-    /// The listeners do not fit.
+    /// The listeners are invalid.
     #[error(transparent)]
     Listener(#[from] ListenerError),
-    /// A demand of Kafka's that goes beyond one value.
+    /// The settings violate one of Kafka's constraints that go beyond a single value.
     #[error("{0}")]
     Demand(String),
-    /// Something that a later version will do.
+    /// A setting needs a feature that is not supported yet.
     #[error("{0}")]
     NotYetSupported(String),
-    /// Names that are not known, under strict rules.
+    /// Unknown setting names in strict mode.
     #[error("{}", .0.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))]
     Unknown(Vec<Warning>),
 }
 
-/// All that a broker cannot be started with.
+/// All config errors that prevent the broker from starting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Faults {
-    /// The one that [`ServerConfigBuilder::build`] gives.
+    /// The error that [`ServerConfigBuilder::build`] returns.
     pub first: ServerConfigError,
     /// The others.
     pub others: Vec<ServerConfigError>,
 }
 
 impl Faults {
-    /// Fails if the list has a fault.
+    /// Fails if the list is not empty.
     pub(super) fn check(faults: Vec<ServerConfigError>) -> Result<(), Faults> {
         let mut faults = faults.into_iter();
         faults.next().map_or(Ok(()), |first| Err(Faults { first, others: faults.collect() }))
     }
 
-    /// Every fault.
+    /// All errors.
     pub fn all(&self) -> impl Iterator<Item = &ServerConfigError> {
         std::iter::once(&self.first).chain(&self.others)
     }
 }
 
-/// Takes the sources of settings; a stronger source wins whatever the order of the calls.
+/// Collects the sources of settings. Their precedence does not depend on the order of the calls.
 #[derive(Clone, Debug, Default)]
 pub struct ServerConfigBuilder {
     program: Vec<Setting>,
@@ -173,7 +172,7 @@ pub struct ServerConfigBuilder {
     kafka_environment: Vec<Setting>,
     environment: Vec<Setting>,
     assignments: Vec<Setting>,
-    /// Settings of Apache Kafka's images that nobody asked to read.
+    /// Variables for Apache Kafka's container images that the caller did not ask to read.
     unread: Vec<Setting>,
     /// The names of settings that belong to other parts of the program.
     unchecked: Vec<String>,
@@ -182,9 +181,9 @@ pub struct ServerConfigBuilder {
 }
 
 impl ServerConfigBuilder {
-    /// Sets a default of the embedding program's own; every other source wins over it. One for
-    /// `advertised.listeners` holds only together with the default for `listeners`, and one for
-    /// `log.dirs` only where nobody gives `log.dir`.
+    /// Sets a default of the embedding program, which every other source overrides. A default for
+    /// `advertised.listeners` applies only if the user does not set `listeners`, and one for `log.dirs` only if the
+    /// user does not set `log.dir`.
     pub fn preset(mut self, name: &str, value: &str) -> ServerConfigBuilder {
         let place = Place::Program;
         self.program.push(Setting { name: name.to_owned(), value: value.to_owned(), place });
@@ -278,7 +277,7 @@ impl ServerConfigBuilder {
         self
     }
 
-    /// Refuses names that are not known, instead of warning of them.
+    /// Rejects unknown names instead of warning about them.
     pub fn strict(mut self, strict: bool) -> ServerConfigBuilder {
         self.strict = strict;
         self
@@ -297,7 +296,8 @@ impl ServerConfigBuilder {
         sources.into_iter().flatten().map(|setting| setting.name.as_str()).collect()
     }
 
-    /// Names the settings of the program's other parts. They get the values of providers, but no check and no warning.
+    /// Lists the settings of the program's other parts. Their provider references are resolved, but they are not
+    /// validated and cause no warnings.
     #[doc(hidden)]
     pub fn unchecked(self, unchecked: Vec<String>) -> ServerConfigBuilder {
         ServerConfigBuilder { unchecked, ..self }
@@ -306,15 +306,15 @@ impl ServerConfigBuilder {
     /// Checks everything.
     ///
     /// # Errors
-    /// The first setting that a broker cannot be started with, and where it was given.
+    /// The first invalid setting, with its source location.
     pub fn build(self) -> Result<ServerConfig, ServerConfigError> {
         self.build_or_faults().map_err(|faults| faults.first)
     }
 
-    /// Checks everything, and goes on after a fault.
+    /// Validates all settings, and continues after an error.
     ///
     /// # Errors
-    /// Every setting that a broker cannot be started with, and where it was given.
+    /// Every invalid setting, with its source location.
     pub fn build_or_faults(mut self) -> Result<ServerConfig, Faults> {
         let reads_kafka = !self.kafka_environment.is_empty();
         let mut settings: BTreeMap<String, Setting> = BTreeMap::new();
@@ -327,7 +327,7 @@ impl ServerConfigBuilder {
             replaced.is_none_or(|(_, given)| !settings.contains_key(*given))
         });
         self.program.extend(listeners_of_kafkas_images(&self.kafka_environment));
-        // The last of several wins here, too.
+        // Among the program's defaults, too, the last value for a name wins.
         for setting in self.program.into_iter().rev() {
             settings.entry(setting.name.clone()).or_insert(setting);
         }
@@ -361,9 +361,9 @@ impl ServerConfigBuilder {
     }
 }
 
-/// A default of the program that does not hold where the user gives another setting, because the two
-/// belong together: the address of a listener that is gone leads nowhere, `log.dirs` would win over the
-/// user's `log.dir`, and the program knows only for its own metrics port what clients may do there.
+/// Pairs of a program default and the user setting that cancels it. The default advertised address is useless once its
+/// listener is replaced, `log.dirs` would override the user's `log.dir`, and the program can decide on remote changes
+/// only for its own metrics port.
 const REPLACED_TOGETHER: &[(&str, &str)] = &[
     ("advertised.listeners", "listeners"),
     ("log.dirs", "log.dir"),
@@ -418,20 +418,20 @@ impl ServerConfig {
         ServerConfigBuilder::default()
     }
 
-    /// Begins as a program should that embeds a broker: a free port on the loopback interface,
-    /// and no port for metrics. Whatever else is set wins.
+    /// A builder with defaults for an embedded broker: a free port on the loopback interface, and no metrics port. Any
+    /// other source overrides them.
     pub fn embedded() -> ServerConfigBuilder {
         ServerConfigBuilder::default()
             .preset("listeners", "PLAINTEXT://127.0.0.1:0")
             .preset("metrics.listener", "")
     }
 
-    /// The voters without this node; none where it is a cluster of its own.
+    /// The voters other than this node. A single-node cluster has none.
     pub fn other_voters(&self) -> impl Iterator<Item = (BrokerId, &VoterAddress)> {
         self.voters.iter().map(|(id, address)| (*id, address)).filter(|(id, _)| *id != self.node_id)
     }
 
-    /// What was given, by Kafka's names, as texts; unknown names are in it too.
+    /// The configured settings as text, under Kafka's names. Includes unknown names.
     pub fn given(&self) -> &Overrides {
         &self.given.0
     }

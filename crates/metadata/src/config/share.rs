@@ -83,7 +83,7 @@ fn start(text: &str) -> ShareStart {
     }
 }
 
-/// An ISO 8601 duration in lower case, behind its `p`.
+/// Parses a lower-case ISO 8601 duration without its leading `p`.
 fn duration_ms(text: &str) -> i64 {
     let text = text.replace('t', "");
     let (mut rest, mut seconds) = (text.as_str(), 0.0_f64);

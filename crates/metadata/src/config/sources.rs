@@ -1,6 +1,6 @@
 //! Where settings come from: a properties or TOML text, environment variables, `KEY=VALUE`.
 //!
-//! Each source gives names and texts; which names exist and what texts they take is not known here.
+//! Each source yields names and text values. This module does not validate them.
 
 use super::secrets::printable;
 use super::server::ServerConfigError;
@@ -10,7 +10,7 @@ use std::fmt;
 /// Where one setting was found; shown in every warning and error about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// A file, and the line in it where the format tells.
+    /// A file, with the line number if the format provides one.
     File {
         /// The file's name as the user gave it.
         file: String,
@@ -67,7 +67,7 @@ pub enum SourceError {
     /// `\u` without four hexadecimal digits.
     #[error("{place}: malformed \\uxxxx encoding (write \\\\ for a backslash)")]
     Escape {
-        /// Where.
+        /// The location of the escape.
         place: Place,
     },
     /// Not TOML.
@@ -75,7 +75,7 @@ pub enum SourceError {
     Toml {
         /// The file.
         file: String,
-        /// What the parser says, with the line.
+        /// The parser's message, with the line number.
         what: String,
     },
     /// A TOML value that no config can hold.
@@ -87,13 +87,13 @@ pub enum SourceError {
         file: String,
         /// The setting's name.
         name: String,
-        /// What it holds.
+        /// The kind of value that it holds.
         what: &'static str,
     },
     /// `--set` without `=`.
     #[error("--set {text}: expected KEY=VALUE, e.g. --set log.dirs=/var/lib/headwater")]
     NoEquals {
-        /// What was given.
+        /// The argument.
         text: String,
     },
 }
@@ -120,7 +120,8 @@ pub(super) fn from_toml(file: &str, text: &str) -> Result<Vec<Setting>, SourceEr
     Ok(settings)
 }
 
-/// One line: where, and what. The parser's own text draws the source over several.
+/// Formats the location and the error on one line. The parser's own message spans several lines, because it shows the
+/// source.
 fn toml_message(text: &str, error: &toml::de::Error) -> String {
     let before = error.span().and_then(|span| text.get(..span.start));
     let line = before.map_or(1, |before| before.matches('\n').count() + 1);
@@ -167,15 +168,15 @@ fn scalar(file: &str, name: &str, value: &toml::Value) -> Result<String, SourceE
     Err(SourceError::TomlValue { file: file.to_owned(), name: name.to_owned(), what })
 }
 
-/// What the environment's variables begin with.
+/// The prefix of Headwater's environment variables.
 pub(super) const ENVIRONMENT_PREFIX: &str = "HEADWATER_";
 
-/// What variables of Apache Kafka's container images begin with; Bitnami's have `KAFKA_CFG_`.
+/// The prefix of the variables of Apache Kafka's container images. Bitnami's use `KAFKA_CFG_`.
 pub(super) const KAFKA_PREFIX: &str = "KAFKA_";
 pub(super) const KAFKA_PREFIX_OF_BITNAMI: &str = "KAFKA_CFG_";
 const CLUSTER_ID_OF_BITNAMI: &str = "KAFKA_KRAFT_CLUSTER_ID";
 
-/// Variables with that prefix that are no settings there either.
+/// `KAFKA_` variables that those images do not treat as settings either.
 const KAFKA_RESERVED: &[&str] = &[
     "KAFKA_GC_LOG_OPTS",
     "KAFKA_HEAP_OPTS",
@@ -192,7 +193,7 @@ const KAFKA_RESERVED: &[&str] = &[
     "KAFKA_VERSION",
 ];
 
-/// Variables with the prefix that are no settings: they steer the programs around the broker.
+/// `HEADWATER_` variables that configure the surrounding programs and are not broker settings.
 const ENVIRONMENT_RESERVED: &[&str] = &[
     "HEADWATER_BOOTSTRAP_SERVER",
     "HEADWATER_CONFIG",
@@ -225,7 +226,7 @@ pub(super) fn from_environment(
     settings
 }
 
-/// Picks out the settings that Apache Kafka's images would take, by the same rule.
+/// Extracts the settings that Apache Kafka's images would read, with the same underscore rule.
 pub(super) fn from_kafka_environment(variables: &[(String, String)]) -> Vec<Setting> {
     let of = |variable: &str, name: String, value: &str| Setting {
         name,
@@ -274,8 +275,8 @@ fn on_every_interface(listeners: &str) -> String {
     listeners.split(',').map(listener).collect::<Vec<_>>().join(",")
 }
 
-/// Kubernetes gives every container such variables about a service that is called `headwater` or
-/// `headwater-something`; no config has such a name.
+/// Matches the variables that Kubernetes sets in every container for a service named `headwater` or
+/// `headwater-something`. No config has such a name.
 fn is_of_kubernetes(variable: &str) -> bool {
     let port = |after: &str| after.is_empty() || after.starts_with(|c: char| c.is_ascii_digit());
     variable.contains("_SERVICE_HOST")
@@ -285,7 +286,7 @@ fn is_of_kubernetes(variable: &str) -> bool {
 }
 
 fn name_of_variable(rest: &str) -> String {
-    // No config name has a control character, so one can stand in for what is decided already.
+    // No config name has a control character, so one can serve as a placeholder for a literal underscore.
     rest.to_ascii_lowercase()
         .replace("___", "-")
         .replace("__", "\u{1}")

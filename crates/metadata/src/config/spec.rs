@@ -1,7 +1,7 @@
-//! What the table says about one config, and the check of a value against it.
+//! The definition of one config, and the validation of a value against it.
 //!
-//! The texts of [`ConfigProblem`] are those that Apache Kafka 4.3.1 answers with: people's scripts
-//! and client suites compare them. Start reading at [`ConfigSpec::parse`].
+//! The messages of [`ConfigProblem`] match those of Apache Kafka 4.3.1, because scripts and client test suites compare
+//! them. Start reading at [`ConfigSpec::parse`].
 
 use super::ConfigProblem;
 use headwater_types::internal::java::double_text;
@@ -62,29 +62,29 @@ impl ConfigType {
     }
 }
 
-/// What holds where nobody sets a config.
+/// A config's default.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DefaultValue {
-    /// Nothing, and Kafka demands a value in the file. Headwater never does: see the config's doc.
+    /// No default, and Kafka requires a value in the file. Headwater never requires one: see the config's doc.
     Required,
-    /// Nothing.
+    /// No default.
     Null,
     /// This text.
     Text(&'static str),
 }
 
-/// What a value must satisfy beyond its type.
+/// A constraint on a value, in addition to its type.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Check {
-    /// Nothing more.
+    /// No constraint.
     Any,
-    /// Not below.
+    /// An inclusive minimum.
     AtLeast(i64),
-    /// Not below and not above.
+    /// An inclusive range.
     Between(i64, i64),
     /// 1 to 9, or -1 for the codec's own default.
     GzipLevel,
-    /// Not below and not above, for fractions.
+    /// An inclusive range of floating-point numbers.
     Ratio(f64, f64),
     /// One of these texts.
     OneOf(&'static [&'static str]),
@@ -131,9 +131,9 @@ pub enum UpdateMode {
 pub enum Status {
     /// It takes effect.
     Works,
-    /// Accepted, checked, stored and reported; it takes effect when the part it steers is built.
+    /// Accepted, checked, stored and reported. It will take effect once its feature is implemented.
     Later,
-    /// Accepted, checked and reported; it steers something that Headwater does not have.
+    /// Accepted, checked and reported. It controls a feature that Headwater does not have.
     Inapplicable,
 }
 
@@ -144,9 +144,9 @@ pub struct ConfigSpec {
     pub name: &'static str,
     /// The type of its value.
     pub kind: ConfigType,
-    /// What holds where nobody sets it.
+    /// Its default.
     pub default: DefaultValue,
-    /// What a value must satisfy.
+    /// The constraint on its value.
     pub check: Check,
     /// How much it matters.
     pub importance: Importance,
@@ -154,22 +154,22 @@ pub struct ConfigSpec {
     pub update: UpdateMode,
     /// How far Headwater honours it.
     pub status: Status,
-    /// Not shown by DescribeConfigs unless somebody set it.
+    /// DescribeConfigs shows it only if it is set.
     pub internal: bool,
     /// Headwater's own: Kafka does not know it.
     pub own: bool,
-    /// What it does, in one line.
+    /// A one-line description.
     pub doc: &'static str,
 }
 
 /// A value after its type was checked.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Value {
-    /// A truth value.
+    /// A boolean.
     Bool(bool),
     /// An integer of any width.
     Int(i64),
-    /// A fraction.
+    /// A floating-point number.
     Double(f64),
     /// The parts of a list.
     List(Vec<String>),
@@ -194,7 +194,7 @@ impl ConfigSpec {
     /// Checks a text against type and range.
     ///
     /// # Errors
-    /// What is wrong, in Kafka's words, for whoever sent the value.
+    /// The value is invalid. The error has Kafka's message for the sender.
     pub fn parse(&self, text: &str) -> Result<Value, ConfigProblem> {
         let value = self.parse_type(text)?;
         self.check_value(&value)?;
@@ -369,13 +369,13 @@ pub(super) fn split_list(text: &str) -> Vec<String> {
     trimmed.split(',').map(|part| part.trim().to_owned()).collect()
 }
 
-/// Keeps the first of several equal parts; Kafka lets repetitions pass.
+/// Removes duplicates and keeps the first of each, because Kafka tolerates them.
 fn distinct(parts: Vec<String>) -> Vec<String> {
     let mut seen = BTreeSet::new();
     parts.into_iter().filter(|part| seen.insert(part.clone())).collect()
 }
 
-/// A fraction as Java reads it: `NaN` and `Infinity` only in that spelling.
+/// Parses a double as Java does: `NaN` and `Infinity` only in that spelling.
 fn parse_double(text: &str) -> Option<f64> {
     let unsigned = text.strip_prefix(['+', '-']).unwrap_or(text);
     let spelled = matches!(unsigned, "NaN" | "Infinity");

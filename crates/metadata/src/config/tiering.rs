@@ -85,7 +85,7 @@ mod tests {
 
     const ON: &str = "remote.storage.enable=true";
 
-    /// The refusal, or an empty text.
+    /// The error message, or an empty string.
     fn answer(url: &str, topic: &str, wanted: &str, existing: &str) -> String {
         let parse = |text: &str| -> Overrides {
             let pairs = text.split(' ').filter_map(|pair| pair.split_once('='));

@@ -1,8 +1,7 @@
-//! What is in force for one topic, typed.
+//! The effective configs of one topic, as typed values.
 //!
-//! [`TopicConfig::resolve`] is the only way to get one: override of the topic, else the layers of
-//! the broker under the broker's name (`retention.ms` is `log.retention.ms` there, or
-//! `log.retention.minutes`, or `log.retention.hours`), else the default.
+//! [`TopicConfig::resolve`] is the only constructor. It uses the topic's override, else the corresponding broker config
+//! (for `retention.ms`: `log.retention.ms`, `log.retention.minutes` or `log.retention.hours`), else the default.
 
 use super::layers::{Layers, Overrides, default_value};
 use super::spec::Value;
@@ -12,10 +11,10 @@ use crate::extension::TierTopic;
 use headwater_types::LeaderEpoch;
 use std::sync::Arc;
 
-/// What happens to data as it ages; `cleanup.policy`.
+/// `cleanup.policy`: how old data is removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CleanupPolicy {
-    /// Old records of a key give way to newer ones.
+    /// Compaction removes a key's older records.
     pub compact: bool,
     /// Old segments are deleted by age and size.
     pub delete: bool,
@@ -27,7 +26,7 @@ pub enum CompressionType {
     /// As the producer sent them.
     #[default]
     Producer,
-    /// Plain.
+    /// Without compression.
     Uncompressed,
     /// gzip.
     Gzip,
@@ -55,16 +54,16 @@ pub enum Durability {
     /// Once every in-sync replica has the records on stable storage.
     #[default]
     Fsync,
-    /// Once every in-sync replica has them, in memory or on disk; what Kafka does.
+    /// Once every in-sync replica has the records, in memory or on disk. This is Kafka's behaviour.
     Replicated,
 }
 
-/// `record.validation`: how closely produced batches are looked at.
+/// `record.validation`: how thoroughly produced batches are checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RecordValidation {
     /// Lengths, CRC and the header's own consistency.
     Header,
-    /// That, and every record in it, as Apache Kafka does.
+    /// The header checks plus every record, as in Apache Kafka.
     #[default]
     Full,
 }
@@ -86,15 +85,15 @@ pub enum SubjectNameStrategy {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mirroring {
-    /// It has never been one.
+    /// The topic has never been mirrored.
     No,
     /// Only the source's batches are appended.
     ReadOnly,
-    /// It was one, and takes writes now.
+    /// Mirroring has stopped, and the topic now accepts writes.
     Stopped {
         /// The first epoch of those writes.
         epoch: LeaderEpoch,
-        /// Both clusters may have given out the producer ids below it.
+        /// Both clusters may have assigned the producer ids below this one.
         early_ids_end: i64,
     },
 }
@@ -104,7 +103,7 @@ typed_config! {
     #[derive(Clone, Debug, PartialEq)]
     #[non_exhaustive]
     pub struct TopicConfig from Finder<'_> {
-        /// Neither means that data is kept forever.
+        /// With neither policy, data is kept forever.
         cleanup_policy: CleanupPolicy = "cleanup.policy", cleanup_policy;
         compression_type: CompressionType = "compression.type", compression_type;
         /// -1 is the codec's own default.
@@ -133,7 +132,7 @@ typed_config! {
         max_message_bytes: i32 = "max.message.bytes";
         /// How far ahead of the broker's clock a record may be.
         message_timestamp_after_max_ms: i64 = "message.timestamp.after.max.ms";
-        /// How far behind.
+        /// How far behind the broker's clock a record may be.
         message_timestamp_before_max_ms: i64 = "message.timestamp.before.max.ms";
         message_timestamp_type: TimestampType = "message.timestamp.type", message_timestamp_type;
         /// 0 to 1.
@@ -156,17 +155,16 @@ typed_config! {
         unclean_leader_election_enable: bool = "unclean.leader.election.enable";
         durability: Durability = "durability", durability;
         record_validation: RecordValidation = "record.validation", record_validation;
-        /// This is no config. The node sets it from the image, so that it changes together with the configs.
+        /// This is not a real config. The node sets it from the image, so that it changes together with the configs.
         #[doc(hidden)]
         mirroring: Mirroring = "mirroring", not_mirrored;
-        /// This is no config either. The topic is tiered if the node has set it.
+        /// This is not a real config either. The topic is tiered if the node has set it.
         #[doc(hidden)]
         tier: Option<Arc<TierTopic>> = "tier", |_, _| None;
     }
 }
 
-/// A broker config that gives a topic config its default, and what one of its units is in the
-/// topic's.
+/// A broker config that supplies a topic config's default, and the factor that converts it to the topic config's unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct BrokerName {
     pub name: &'static str,
@@ -192,8 +190,8 @@ const JITTER: &[BrokerName] =
 const FLUSH: &[BrokerName] =
     &[same("log.flush.interval.ms"), same("log.flush.scheduler.interval.ms")];
 
-/// The names under which brokers know a topic config, the first that is set wins; empty where a
-/// topic config has no broker-wide default.
+/// The broker configs that supply a topic config's default. The first one that is set wins. Empty if there is no
+/// broker-wide default.
 pub(super) fn broker_names(topic_config: &str) -> &'static [BrokerName] {
     match topic_config {
         "cleanup.policy" => const { &[same("log.cleanup.policy")] },
@@ -250,7 +248,7 @@ impl Source for Finder<'_> {
     }
 }
 
-/// What the broker's layers say about a topic config.
+/// The value that a topic config inherits from the broker's layers.
 pub(super) fn inherited(layers: Layers<'_>, topic_config: &str) -> Option<Value> {
     let names = broker_names(topic_config);
     names.iter().find_map(|broker| match layers.value(broker.name)? {
@@ -262,7 +260,7 @@ pub(super) fn inherited(layers: Layers<'_>, topic_config: &str) -> Option<Value>
 }
 
 impl TopicConfig {
-    /// What is in force for a topic with these overrides.
+    /// The effective configs of a topic with these overrides.
     pub fn resolve(layers: Layers<'_>, overrides: &Overrides) -> TopicConfig {
         Self::read(Finder { layers, overrides })
     }

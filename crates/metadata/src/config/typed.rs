@@ -35,12 +35,12 @@ macro_rules! typed_config {
 }
 pub(super) use typed_config;
 
-/// Has the values in force.
+/// A source of effective config values.
 pub(super) trait Source {
     /// The value of a config, its default included.
     fn find(&self, name: &str) -> Option<Value>;
 
-    /// The same as a type. A wrong name or type is our mistake, and any test that resolves the struct finds it.
+    /// The value converted to `T`. A wrong name or type is a bug, which any test that resolves the struct finds.
     fn get<T: Typed>(&self, name: &str) -> T {
         let value = self.find(name).and_then(T::from_value);
         debug_assert!(value.is_some(), "the table lacks {name}, or a default of the expected type");

@@ -1,6 +1,6 @@
-//! Making a topic known of which a broker's folders hold the partitions already.
+//! Creates a topic from partitions that already exist in a broker's log directories.
 //!
-//! The records are those of a topic that is created; only id, folders and epochs are given.
+//! It emits the same records as topic creation, but the command supplies the id, log directories and epochs.
 
 use super::extensions::tiers;
 use super::topics::{check_cluster_size, check_new_name, emit_records, topic_configs};
@@ -63,8 +63,8 @@ pub(super) fn adopt(
             ..PartitionImage::default()
         })
         .collect();
-    // The adopted logs name producer ids of another cluster. They must not be given out again: a new
-    // producer with such an id would be out of order behind the old one's last sequence, for good.
+    // The adopted logs contain another cluster's producer ids. They must not be assigned again, because a new producer
+    // with such an id would permanently be out of order against the old producer's last sequence.
     let next = command.last_producer.map_or(Some(0), |last| last.0.checked_add(1));
     let Some(next) = next else {
         let text = "No producer id is left behind those of its logs.".to_owned();
@@ -130,7 +130,7 @@ mod tests {
         assert_eq!((first.leader, &*first.isr), (Some(BrokerId(1)), &[BrokerId(1)][..]));
         assert_eq!(first.directories, broker(1).log_dirs);
         assert_eq!(world.image.next_producer_id(), 4712, "nobody gets one that the logs know");
-        // It restarts as any other topic.
+        // A broker restart bumps the leader epoch, as for any other topic.
         let again = crate::command::RegisterBroker {
             incarnation_id: DirectoryId::from_random([3; 16]),
             ..broker(1)

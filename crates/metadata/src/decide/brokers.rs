@@ -1,4 +1,4 @@
-//! Brokers that come, go and ask for producer ids.
+//! Broker registration, fencing and shutdown, and the allocation of producer ids.
 
 use super::configs::{lift_cordon, record_common_minimum};
 use super::folders::{begin_anew, give_up_folders};
@@ -63,7 +63,7 @@ pub(super) fn register(
     Ok(CommandReply::BrokerRegistered { epoch })
 }
 
-/// Refuses a registration that would replace an incarnation of which its sender has not heard.
+/// Rejects a registration that would replace an incarnation unknown to its sender.
 pub(super) fn check_replaced(
     image: &Image,
     command: &RegisterBroker,
@@ -143,7 +143,7 @@ pub(super) fn unregister(
         out,
         context,
         |_, partition| partition.isr.contains(&broker) || partition.elr.contains(&broker),
-        // No partition must wait for this broker.
+        // Also remove it from the ELR, so that no partition waits for this broker.
         |transition| transition.lose_tail(broker),
     )?;
     Ok(CommandReply::Done)
@@ -211,7 +211,7 @@ pub(super) fn allocate_producer_ids(
 ) -> Result<CommandReply, CommandError> {
     check_broker_epoch(out.image(), command.broker, command.broker_epoch)?;
     let first = out.image().next_producer_id();
-    // Kafka's words when the ids run out, which at a block a millisecond takes millennia.
+    // Kafka's message for exhausted ids. At one block per millisecond, that takes millennia.
     let next = first.checked_add(limits::PRODUCER_ID_BLOCK).ok_or_else(|| {
         CommandError::new(
             ErrorCode::UnknownServerError,
@@ -237,7 +237,8 @@ fn registered(image: &Image, broker: BrokerId) -> Result<BrokerImage, CommandErr
     })
 }
 
-/// Lets a broker that has become active lead and hold what waits for it.
+/// After a broker becomes active, elects leaders for leaderless partitions and adds missing replicas of the internal
+/// topics.
 fn welcome(
     out: &mut Emitter,
     broker: BrokerId,
@@ -247,7 +248,7 @@ fn welcome(
     grow_internal_topics(out, broker, context)
 }
 
-/// Takes the leaderships and in-sync places of a broker that is not active any more.
+/// Removes an inactive broker from its leaderships and ISRs.
 fn leave(
     out: &mut Emitter,
     broker: BrokerId,

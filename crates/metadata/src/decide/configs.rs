@@ -1,8 +1,7 @@
 //! Setting configs.
 //!
-//! The rules of each single config are the caller's ([`ConfigRules`](super::ConfigRules)); here is
-//! what holds for all of them: who may have configs, which operations there are, and that a
-//! resource is changed as a whole or not at all.
+//! The caller supplies the rules for individual configs ([`ConfigRules`](super::ConfigRules)). This module has the
+//! common rules: which resources may have configs, which operations exist, and that a resource changes atomically.
 
 use super::extensions::tiers;
 use super::placement::CORDONED;
@@ -37,7 +36,7 @@ pub(super) fn alter(
                 touched.push(Arc::from(change.name.as_str()));
             }
         }
-        // What is not named goes back to its default.
+        // Configs that the request omits revert to their defaults.
         let dropped = existing.keys().filter(|name| !configs.contains_key(*name));
         touched.extend(dropped.cloned().collect::<Vec<_>>());
         Ok(Planned { configs, touched })
@@ -70,16 +69,16 @@ pub(super) fn incremental_alter(
     )
 }
 
-/// Which replicas may lead a partition depends on them.
+/// The configs that affect which replicas may lead a partition.
 const ELECTION_CONFIGS: [&str; 2] = [MIN_IN_SYNC, UNCLEAN_ELECTION];
 const DURABILITY: &str = "durability";
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 const UNCLEAN_ELECTION: &str = "unclean.leader.election.enable";
 
-/// What a resource's configs shall be.
+/// A resource's configs after the change.
 struct Planned {
     configs: Configs,
-    /// The names that the command speaks of, or drops.
+    /// The names that the command mentions or removes.
     touched: Vec<Arc<str>>,
 }
 
@@ -143,8 +142,8 @@ fn emit_changes(
     };
     for name in &planned.touched {
         let value = planned.configs.get(name);
-        // A broker's configs are written even where they stay the same: it reloads files (key
-        // stores) that they name.
+        // Write a broker's configs even if they are unchanged, because the broker then reloads the files (key stores)
+        // that they refer to.
         if value == existing.get(name) && resource.kind != ConfigResourceKind::Broker {
             continue;
         }
@@ -162,7 +161,7 @@ fn emit_changes(
     Ok(())
 }
 
-/// What is wrong with the changes of a resource, whatever they change.
+/// Rejects duplicate keys and null values, regardless of the config.
 fn check_changes(changes: &ResourceChanges) -> Result<(), CommandError> {
     let invalid = |text: String| Err(CommandError::new(ErrorCode::InvalidRequest, text));
     let mut names = BTreeSet::new();
@@ -227,7 +226,7 @@ fn changed_value(
     Ok(Some(parts.join(",")))
 }
 
-/// Our own bounds.
+/// Checks Headwater's own size limits.
 pub(super) fn check_sizes(configs: &Configs) -> Result<(), CommandError> {
     let refuse = |text: String| Err(CommandError::new(ErrorCode::InvalidConfig, text));
     if configs.len() > limits::CONFIGS_PER_RESOURCE_MAX {
@@ -301,10 +300,10 @@ fn check_exists(image: &Image, resource: &ConfigResource) -> Result<(), CommandE
     }
 }
 
-/// Fits the leaders and eligible replicas to changed configs.
+/// Updates the leaders and eligible replicas after a config change.
 ///
-/// With a smaller minimum the leader commits records that eligible replicas lack. With unclean elections a partition
-/// without a leader gets one at once.
+/// With a lower `min.insync.replicas`, the leader commits records that eligible replicas lack. With unclean elections,
+/// a partition without a leader gets one at once.
 fn follow_configs(
     out: &mut Emitter,
     resource: &ConfigResource,
@@ -325,8 +324,9 @@ fn follow_configs(
     Ok(())
 }
 
-/// If the controller was started with `min.insync.replicas`, records it for a cluster of several brokers, as Apache
-/// Kafka does. Leaders commit by it and the controller elects by it, so it must be the same on all nodes.
+/// If the controller was started with `min.insync.replicas`, records it as the default of a cluster with several
+/// brokers, as Apache Kafka does. It must be the same on all nodes, because leaders use it for commits and the
+/// controller for elections.
 pub(super) fn record_common_minimum(
     out: &mut Emitter,
     context: &DecideContext<'_>,
@@ -346,7 +346,8 @@ pub(super) fn record_common_minimum(
     follow_configs(out, &all, context)
 }
 
-/// Lets a later broker with the id of a removed one take replicas. Only the broker itself could lift its cordon.
+/// Clears the cordon of a removed broker, so that a later broker with its id can take replicas. Otherwise only the
+/// broker itself could clear it.
 pub(super) fn lift_cordon(out: &mut Emitter, broker: BrokerId) -> Result<(), CommandError> {
     let resource = ConfigResource::broker(broker);
     if set_for(out.image(), &resource, CORDONED).is_none() {
@@ -399,8 +400,8 @@ impl ElectionRules {
     }
 }
 
-/// Whether a partition commits only synced records, whichever replica leads. `by_default` counts if the metadata does
-/// not set `durability`.
+/// Whether a partition commits only synced records, regardless of which replica leads. `by_default` applies if the
+/// metadata does not set `durability`.
 pub(super) fn is_synced(
     image: &Image,
     topic: &TopicImage,

@@ -27,7 +27,7 @@ pub(super) fn elect(
     let mut results = Vec::new();
     for partition in partitions {
         let outcome = match plan(out.image(), partition, command.election, context) {
-            // As in Kafka, the answer for all partitions leaves out those that need no election.
+            // As in Kafka, the response to an election of all partitions omits those that need none.
             Err(error) if all && error.code == ErrorCode::ElectionNotNeeded => continue,
             Err(error) => Err(error),
             Ok(new) => {
@@ -86,8 +86,8 @@ fn plan(
     })
 }
 
-/// If a running broker lacks the folder with a partition's only copy, lets the replica begin empty in another folder.
-/// `unclean.leader.election.enable` never does this, because the disk may only be unmounted.
+/// If a running broker lacks the log directory with a partition's only copy, restarts the replica empty in another
+/// directory. `unclean.leader.election.enable` never does this, because the disk may only be unmounted.
 fn give_up_missing_copy(transition: &mut Transition<'_>) {
     let (image, partition) = (transition.image, transition.old);
     let mut brokers = partition.replicas.iter().filter_map(|&id| image.broker(id));

@@ -7,7 +7,7 @@ use crate::record::{FeatureLevelRecord, Kind};
 use crate::version;
 use headwater_types::ErrorCode;
 
-/// Kafka's feature that stands for its metadata format; it can never be switched off.
+/// Kafka's feature for its metadata format. It can never be disabled.
 const METADATA_VERSION: &str = "metadata.version";
 
 pub(super) fn update(
@@ -30,7 +30,7 @@ pub(super) fn update(
     Ok(CommandReply::Done)
 }
 
-/// Kafka's checks, in its order and with its words.
+/// Kafka's checks, in its order and with its messages.
 fn check(
     image: &Image,
     update: &FeatureUpdate,
@@ -103,7 +103,8 @@ pub(super) fn require(out: &mut Emitter, level: i16) -> Result<(), CommandError>
     Ok(())
 }
 
-/// A program that embeds the controller may run it without the feature.
+/// Whether `headwater.version` is set and below `level`. A program that embeds the controller may run it without this
+/// feature.
 fn is_below(image: &Image, level: i16) -> bool {
     (version::FIRST..level).contains(&image.feature_level(version::FEATURE))
 }
@@ -138,8 +139,7 @@ fn unsupported_by_node(image: &Image, name: &str, level: i16) -> Option<String> 
     brokers.chain(members).find_map(|(who, range)| unsupported(&who, range, level))
 }
 
-/// Why a node cannot live with a level, if it cannot. One that does not know a feature lives with
-/// level 0 alone.
+/// Returns the reason if a node does not support a level. A node that does not know the feature supports only level 0.
 fn unsupported(who: &str, range: Option<FeatureRange>, level: i16) -> Option<String> {
     let range = range.unwrap_or(FeatureRange { min_level: 0, max_level: 0 });
     if range.contains(level) {

@@ -1,7 +1,7 @@
-//! Decides about replicas whose log folder has failed, is gone, or was not closed cleanly.
+//! Decisions about replicas whose log directory has failed, is missing, or was not closed cleanly.
 //!
-//! The only copy of a partition stays assigned to a folder that is gone, because that disk may return. The partition has
-//! no leader until its broker finds the records again, or an operator gives them up with an unclean election.
+//! A partition's only copy stays assigned to a missing log directory, because that disk may return. The partition has
+//! no leader until its broker finds the records again, or an operator accepts their loss with an unclean election.
 
 use super::configs::is_synced;
 use super::partitions::check_broker_epoch;
@@ -12,8 +12,7 @@ use crate::image::{BrokerImage, PartitionImage};
 use headwater_types::{BrokerId, DirectoryId};
 use std::collections::BTreeSet;
 
-/// A broker has started. Its replicas in log folders that it no longer has begin anew, without their records, unless
-/// they are the only copies.
+/// Handles a broker's startup. Its replicas in missing log directories restart empty, unless they are the only copies.
 pub(super) fn begin_anew(
     out: &mut Emitter,
     broker: &BrokerImage,
@@ -23,7 +22,7 @@ pub(super) fn begin_anew(
     let has = |folder: &DirectoryId| broker.log_dirs.contains(folder);
     let has_all = before.is_some_and(|before| before.log_dirs.iter().all(has));
     let missing = before.and_then(|before| before.log_dirs.iter().copied().find(|id| !has(id)));
-    // A replica whose folder was not told yet may be in any missing one.
+    // A replica whose log directory has not been reported yet may be in any missing one.
     let is_gone = |folder: DirectoryId| if folder.is_zero() { !has_all } else { !has(&folder) };
     change_partitions(
         out,
@@ -45,7 +44,7 @@ pub(super) fn begin_anew(
     )
 }
 
-/// A log folder has failed while its broker runs. Other brokers take over the partitions in it.
+/// Handles the failure of a log directory on a running broker. Other brokers take over its partitions.
 pub(super) fn give_up_folders(
     out: &mut Emitter,
     broker: &BrokerImage,
@@ -92,7 +91,7 @@ pub(super) fn lose_directories(
     Ok(CommandReply::Done)
 }
 
-/// The log folder of a broker's replica, if the partition has other replicas too.
+/// The log directory of a broker's replica, if the partition has other replicas too.
 fn folder_of(partition: &PartitionImage, broker: BrokerId) -> Option<DirectoryId> {
     partition.directory_of(broker).filter(|_| partition.replicas.len() > 1)
 }

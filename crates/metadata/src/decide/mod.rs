@@ -1,8 +1,7 @@
-//! The decisions: a command meets the image and becomes records.
+//! The controller's decisions: each command is validated against the image and turned into records.
 //!
-//! Every record is applied as it is emitted, so the next line of a handler reads what this line
-//! decided, and the second topic of a request sees the first. A decision is either taken as a
-//! whole or not at all; nothing outside its records and its reply leaves this module.
+//! Every record is applied as it is emitted, so a handler sees its own earlier changes, and the second topic of a
+//! request sees the first. A decision is atomic, and its only outputs are its records and its reply.
 
 mod adopt;
 mod brokers;
@@ -38,10 +37,10 @@ use crate::record::{ClusterRecord, FeatureLevelRecord, Kind, MetadataRecord};
 use headwater_types::{BrokerId, ErrorCode, Uuid};
 use std::sync::Arc;
 
-/// What a command comes to.
+/// The result of deciding a command.
 #[derive(Clone, Debug)]
 pub struct Decision {
-    /// To be committed as one entry of the metadata log; none where nothing changes.
+    /// The records to commit as one entry of the metadata log. Empty if nothing changes.
     pub records: Vec<MetadataRecord>,
     /// To be given to the caller once the records are committed.
     pub reply: CommandReply,
@@ -50,20 +49,20 @@ pub struct Decision {
     pub after: ImageBuilder,
 }
 
-/// The world as far as a decision may look at it.
+/// The inputs of a decision other than the image and the command.
 pub struct DecideContext<'a> {
     /// The wall clock in milliseconds.
     pub now_ms: i64,
-    /// Gives 16 random bytes a call.
+    /// Returns 16 random bytes per call.
     pub ids: &'a mut dyn FnMut() -> [u8; 16],
     /// The cluster's static rules.
     pub policy: &'a Policy,
-    /// The node that decides; refusals name it.
+    /// The id of the deciding controller, for error messages.
     pub controller: BrokerId,
 }
 
 impl<'a> DecideContext<'a> {
-    /// Puts one together.
+    /// Creates a context.
     pub fn new(now_ms: i64, ids: &'a mut dyn FnMut() -> [u8; 16], policy: &'a Policy) -> Self {
         Self { now_ms, ids, policy, controller: BrokerId(0) }
     }
@@ -80,19 +79,19 @@ impl<'a> DecideContext<'a> {
     }
 }
 
-/// The static rules of a cluster: what the controller's own configuration says.
+/// The static rules of a cluster, from the controller's own configuration.
 #[derive(Clone)]
 pub struct Policy {
     /// `num.partitions`: for topics created with -1.
     pub num_partitions: i32,
-    /// `default.replication.factor`, where it is set. Where it is not, a topic gets as many replicas as there
-    /// are registered brokers, at most 3. Fenced brokers count, because they return.
+    /// `default.replication.factor`, if it is set. Otherwise a topic gets as many replicas as there are registered
+    /// brokers, at most 3. Fenced brokers count, because they are expected to return.
     pub default_replication_factor: Option<i16>,
     /// `delete.topic.enable`.
     pub delete_topic_enable: bool,
-    /// What is right in a config: `config::TableRules` outside of tests.
+    /// The validation rules for configs: `config::TableRules`, except in tests.
     pub configs: Arc<dyn ConfigRules>,
-    /// The feature levels that this version supports; a range from 0 on can be switched off.
+    /// The feature levels that this version supports. A feature whose range starts at 0 can be disabled.
     pub features: Vec<(Arc<str>, FeatureRange)>,
 }
 
@@ -109,13 +108,13 @@ impl Policy {
     }
 }
 
-/// What is right in a config; implemented over the table of configs.
+/// The validation rules for configs, implemented with the table of configs.
 pub trait ConfigRules: Send + Sync {
-    /// Whether a resource may have exactly these configs, where `existing` were set before.
+    /// Validates the complete new `configs` of a resource. `existing` are its current ones.
     ///
     /// # Errors
     ///
-    /// The first config that it may not have, with Kafka's code and words.
+    /// The first invalid config, with Kafka's error code and message.
     fn validate(
         &self,
         resource: &ConfigResource,
@@ -126,7 +125,7 @@ pub trait ConfigRules: Send + Sync {
     /// Whether a config is a list that can be appended to and subtracted from.
     fn is_list(&self, resource: &ConfigResource, name: &str) -> bool;
 
-    /// The value of a config where nothing is set, as text.
+    /// A config's default, as text.
     fn default_value(&self, resource: &ConfigResource, name: &str) -> Option<String>;
 
     /// The value of a broker config in the settings with which this node was started, if it is there.
@@ -168,7 +167,7 @@ impl<R: ConfigRules + ?Sized> ConfigRules for &R {
     }
 }
 
-/// Rules that allow everything and call everything a list.
+/// Rules that allow everything and treat every config as a list.
 #[derive(Clone, Copy, Debug)]
 pub struct AnythingGoes;
 
@@ -190,8 +189,7 @@ impl ConfigRules for AnythingGoes {
 ///
 /// # Errors
 ///
-/// The command as a whole is refused; where it names several things, each of them has its own
-/// outcome in the reply instead.
+/// The whole command is rejected. The failure of a single item appears in the reply instead.
 pub fn decide(
     image: &Image,
     command: &Command,
@@ -250,7 +248,7 @@ fn decide_plain(
     })
 }
 
-/// Where records go: into the list and, at once, into the image that the next line reads.
+/// Collects a decision's records, and applies each to the working image immediately.
 struct Emitter {
     base: Image,
     image: ImageBuilder,
@@ -276,8 +274,8 @@ impl Emitter {
     ///
     /// # Errors
     ///
-    /// The command would emit too much, or (a mistake in this module) a record that cannot be
-    /// applied: both refuse the command as a whole.
+    /// The command would emit too many records, or a record cannot be applied (a bug in this module). Both reject the
+    /// whole command.
     fn emit(&mut self, kind: Kind) -> Result<(), CommandError> {
         if self.room() == 0 {
             return Err(too_large());
@@ -295,19 +293,19 @@ impl Emitter {
         self.records_max.saturating_sub(self.records.len())
     }
 
-    /// Leaves only the bound that the size of the cluster sets.
+    /// Removes the record limit. Only the cluster's size then bounds the number of records.
     fn lift_limit(&mut self) {
         self.records_max = usize::MAX;
     }
 
-    /// Takes back everything: the command was only to be checked.
+    /// Discards all records, for a command with `validate_only`.
     fn discard(&mut self) {
         self.image = ImageBuilder::new(&self.base);
         self.records.clear();
     }
 }
 
-/// Kafka's answer to an operation beyond its bound of records.
+/// Kafka's error for an operation that exceeds the record limit.
 fn too_large() -> CommandError {
     CommandError::new(
         ErrorCode::PolicyViolation,
@@ -315,7 +313,7 @@ fn too_large() -> CommandError {
     )
 }
 
-/// Refuses a command that names more than a bounded number of things.
+/// Rejects a command with too many items.
 fn check_item_count(count: usize) -> Result<(), CommandError> {
     if count > limits::ITEMS_PER_COMMAND_MAX { Err(too_large()) } else { Ok(()) }
 }

@@ -1,4 +1,4 @@
-//! What leaders and brokers report of single partitions.
+//! ISR changes from leaders, and log directory assignments from brokers.
 
 use super::configs::ElectionRules;
 use super::transition::Transition;
@@ -45,8 +45,8 @@ fn alter_one(
     transition.new.isr = wish.new_isr.iter().map(|(id, _)| *id).collect();
     transition.new.leader_recovering = wish.leader_recovering;
     let old_leader = partition.leader;
-    // A leader asks for the set that is in force because it does not know what became of an earlier wish. That wish
-    // may still be on its way, so a new partition epoch makes it void.
+    // A leader requests the current ISR if it does not know the outcome of an earlier request. That request may still
+    // be in flight, so bump the partition epoch to invalidate it.
     let new = transition.finish().unwrap_or_else(|| PartitionImage {
         partition_epoch: partition.partition_epoch.saturating_add(1),
         ..partition.clone()
@@ -77,7 +77,7 @@ fn check_alteration(
     if wish.leader_epoch > partition.leader_epoch
         || wish.partition_epoch > partition.partition_epoch
     {
-        // The sender has seen what this controller has not: it is not the active one any more.
+        // The sender has newer metadata than this controller, so this controller is no longer the active one.
         return Err(ErrorCode::NotController);
     }
     if wish.leader_epoch < partition.leader_epoch {
@@ -94,7 +94,7 @@ fn check_alteration(
     if !wish.new_isr.iter().all(|(id, _)| replicas.contains(id) && seen.insert(*id)) {
         return Err(ErrorCode::InvalidRequest);
     }
-    // A leader that leaves the set hands over to the other members.
+    // A leader that removes itself from the ISR hands leadership to the remaining members.
     let hands_over = !seen.is_empty() && seen.iter().all(|id| partition.isr.contains(id));
     if !seen.contains(&broker) && !hands_over {
         return Err(ErrorCode::InvalidRequest);
@@ -102,7 +102,7 @@ fn check_alteration(
     if wish.leader_recovering && (wish.new_isr.len() > 1 || !partition.leader_recovering) {
         return Err(ErrorCode::InvalidRequest);
     }
-    // KIP-903: an incarnation that the leader has not met must not slip into the set.
+    // KIP-903: a broker incarnation that the leader has not seen must not join the ISR.
     let eligible = |id: BrokerId, epoch: i64| {
         let known = image.broker(id).filter(|known| epoch == -1 || epoch == known.epoch);
         known.is_some_and(|known| partition.is_online_on(known))
@@ -157,12 +157,12 @@ fn plan_directory(
             return Err(ErrorCode::NotEnoughReplicas);
         }
         transition.lose_log(broker);
-        // In a new epoch the leader forgets how much this replica has reported.
+        // A new leader epoch makes the leader discard this replica's reported progress.
         transition.restart_leader = true;
     } else {
         let was_offline = before != replica.directory && !before.is_zero() && !is_online(before);
-        // The broker cannot have copied the records from a folder that is offline. But it names another folder for an
-        // only copy just if it has found the files there.
+        // The broker cannot have copied the records from an offline log directory. A partition's only copy is exempt,
+        // because the broker reports a new directory for it only if it found the files there.
         if was_offline && !partition.has_only_copy_on(broker) {
             transition.lose_log(broker);
         } else if !is_online(replica.directory) {
@@ -177,7 +177,7 @@ pub(super) fn find(image: &Image, partition: TopicPartition) -> Option<&Partitio
     image.topic(partition.topic)?.partition(partition.partition)
 }
 
-/// Refuses what an earlier incarnation of a broker sent.
+/// Rejects a request from an earlier incarnation of a broker.
 pub(super) fn check_broker_epoch(
     image: &Image,
     broker: BrokerId,

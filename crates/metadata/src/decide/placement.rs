@@ -1,9 +1,9 @@
-//! Which brokers hold the replicas of partitions.
+//! Replica placement.
 //!
-//! The replicas of a partition go to as many racks as possible. Within that rule leaders and followers spread evenly,
-//! and so do the followers of each leader, because they take over its load if it stops.
-//! Active brokers go before fenced ones, and only an active one leads. A broker whose log folders are all cordoned
-//! gets no replica (KIP-1066).
+//! The replicas of a partition go to as many racks as possible. Within that rule, leaders and followers are spread
+//! evenly. So are the followers of each leader, because they take over its load if it stops. Active brokers are
+//! preferred to fenced ones, and only an active one leads. A broker whose log directories are all cordoned gets no
+//! replica (KIP-1066).
 
 use crate::command::CommandError;
 use crate::image::{BrokerImage, ConfigResource, Image};
@@ -11,11 +11,11 @@ use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The config that names the log folders of a broker that get no new replicas.
+/// The config that lists a broker's log directories that get no new replicas.
 pub(super) const CORDONED: &str = "cordoned.log.dirs";
-/// Stands for all of them.
+/// The wildcard for all log directories.
 const ALL: &str = "*";
-/// Makes the next number of a Lehmer generator, whose high bits are random.
+/// The multiplier of a Lehmer generator, whose high bits are random.
 const SHUFFLE_MULTIPLIER: u128 = 0xda94_2042_e4dd_58b5;
 
 /// A broker that can take replicas.
@@ -24,13 +24,13 @@ struct Candidate {
     id: BrokerId,
     rack: Option<Arc<str>>,
     is_active: bool,
-    /// Replicas that the placer has given it or was told of.
+    /// The number of its replicas, both newly placed and existing.
     replicas: usize,
-    /// Partitions that the placer has made it the preferred leader of.
+    /// The number of partitions for which the placer made it the preferred leader.
     leaders: usize,
-    /// Replicas that the placer has given it, by their preferred leader.
+    /// The number of follower replicas placed on it, by preferred leader.
     follows: BTreeMap<BrokerId, usize>,
-    /// Those of them in the second place, which takes over from the leader.
+    /// How many of those are second in the replica list, and so take over from the leader.
     succeeds: BTreeMap<BrokerId, usize>,
 }
 
@@ -66,7 +66,7 @@ impl Placer {
         Self { brokers: brokers.into_iter().map(candidate).collect() }
     }
 
-    /// Chooses among the brokers of an image; `seed` says in which order.
+    /// Chooses among the brokers of an image, in an order that `seed` determines.
     pub(super) fn new(image: &Image, seed: [u8; 16]) -> Self {
         let open = image.brokers().filter(|broker| !is_cordoned(image, broker));
         let Self { mut brokers } = Self::among(open.map(|one| (one.id, one.rack.as_deref())));
@@ -92,12 +92,12 @@ impl Placer {
         placer
     }
 
-    /// How many brokers could hold a replica, also as followers that return later.
+    /// The number of brokers that can hold a replica, including inactive ones that may return as followers.
     pub(super) fn broker_count(&self) -> usize {
         self.brokers.len()
     }
 
-    /// Whether partitions with that many replicas can be placed; else why not.
+    /// Checks that partitions with this replication factor can be placed.
     pub(super) fn check(&self, replication_factor: usize) -> Result<(), CommandError> {
         let refuse = |text| Err(CommandError::new(ErrorCode::InvalidReplicationFactor, text));
         if !self.brokers.iter().any(|broker| broker.is_active) {
@@ -116,8 +116,7 @@ impl Placer {
         Ok(())
     }
 
-    /// The replicas of the next partition, leader first. What [`Placer::check`] refuses gets
-    /// fewer.
+    /// The replicas of the next partition, leader first. Returns fewer if [`Placer::check`] would fail.
     pub(super) fn place(&mut self, replication_factor: usize) -> Vec<BrokerId> {
         let active = self.brokers.iter_mut().filter(|broker| broker.is_active);
         let Some(leader) = active.min_by_key(|one| (one.leaders, one.replicas)) else {
@@ -131,7 +130,7 @@ impl Placer {
         replicas
     }
 
-    /// Puts the follower second that would so far take over the fewest partitions from this leader.
+    /// Fills the second position with the follower that so far takes over the fewest partitions from this leader.
     fn choose_successor(&mut self, replicas: &mut [BrokerId]) {
         let Some((leader, followers)) = replicas.split_first_mut() else { return };
         let placed = self
@@ -154,7 +153,7 @@ impl Placer {
 
     /// Adds brokers to `replicas` until there are `wanted`, or no broker is left. Adds none of `excluded`.
     pub fn extend(&mut self, replicas: &mut Vec<BrokerId>, wanted: usize, excluded: &[BrokerId]) {
-        // Among equals the broker behind the first replica is next.
+        // On a tie, choose the broker that follows the first replica.
         let first = self.brokers.iter().position(|one| Some(&one.id) == replicas.first());
         let (before, behind) = self.brokers.split_at_mut(first.unwrap_or(0));
         let mut in_rack: BTreeMap<Option<Arc<str>>, usize> = BTreeMap::new();
@@ -197,9 +196,8 @@ impl Placer {
     }
 }
 
-/// Whether all log folders of a broker are cordoned. What its configuration names was checked by the
-/// broker itself, which alone knows where its folders are; one that was named in its server file is
-/// known to the broker only.
+/// Whether all of a broker's log directories are cordoned. It only counts the paths, because the broker alone knows its
+/// directories and has validated the config. A cordon in the broker's static config is not visible here.
 fn is_cordoned(image: &Image, broker: &BrokerImage) -> bool {
     let configs = image.configs(&ConfigResource::broker(broker.id));
     let Some(folders) = configs.and_then(|configs| configs.get(CORDONED)) else { return false };

@@ -1,4 +1,4 @@
-//! Any sequence of commands: replaying its records from nothing gives the very same image.
+//! For any sequence of commands, replaying the records on an empty image gives the same image.
 
 use super::tests::{World, broker, create};
 use super::*;
@@ -7,7 +7,7 @@ use crate::image::{Image, ImageBuilder, Position, delta};
 use headwater_types::{BrokerId, LeaderEpoch, PartitionIndex, TopicPartition};
 use proptest::prelude::*;
 
-/// A command that is drawn before the image it meets is known.
+/// A command template, generated before the image that it applies to is known.
 #[derive(Clone, Debug)]
 enum Step {
     Register(i32, u8, bool),
@@ -212,7 +212,7 @@ proptest! {
                 prop_assert_eq!(&world.image, &before);
             }
             check_invariants(&world.image);
-            // The delta of the changes alone is the one that a comparison finds.
+            // The delta tracked by the builder equals the delta from comparing the images.
             let mut builder = ImageBuilder::new(&before);
             for record in &world.records[from..] {
                 builder.apply(record).unwrap();

@@ -71,7 +71,7 @@ fn begin(transition: &mut Transition<'_>, target: &[BrokerId]) {
     let old = transition.old;
     let original = old.original_replicas();
     let mut adding: Vec<_> = target.iter().copied().filter(|id| !original.contains(id)).collect();
-    // A copy for an earlier target goes at once, unless the partition depends on it.
+    // A replica added for an earlier target is removed at once, unless the partition depends on it.
     let in_sync = original.iter().filter(|id| old.isr.contains(id)).count();
     let is_short = in_sync < old.min_in_sync(transition.rules.min_in_sync);
     let mut removing = old.replicas.clone();
@@ -125,8 +125,8 @@ fn is_electable(partition: &PartitionImage, replica: &BrokerId) -> bool {
     isr.contains(replica) || elr.contains(replica) || last_known_elr.contains(replica)
 }
 
-/// Adds replicas to internal topics that were created while the cluster had too few brokers. If `newcomer` holds
-/// a part of a topic already, it has only restarted, and the topic stays as the operator has left it.
+/// Adds replicas to internal topics that were created while the cluster had too few brokers. If `newcomer` already has
+/// a replica of a topic, it has only restarted, so the topic keeps the operator's assignment.
 pub(super) fn grow_internal_topics(
     out: &mut Emitter,
     newcomer: BrokerId,

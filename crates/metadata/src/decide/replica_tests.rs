@@ -1,4 +1,4 @@
-//! The life of one replicated partition by examples: elections, lost records, reassignments.
+//! Example-based tests of one replicated partition: elections, lost records and reassignments.
 
 use super::tests::{World, broker, create};
 use super::*;
@@ -354,7 +354,7 @@ fn a_replica_that_was_in_sync_loses_its_rank_with_its_disk() {
     cluster.is("1,2,3 leader 2 isr 2");
 }
 
-/// Release 0.1.1 elects each replica that `last_known_elr` names, also without the setting.
+/// Release 0.1.1 elects any replica listed in `last_known_elr`, even if unclean elections are disabled.
 #[test]
 fn the_stored_order_of_former_replicas_names_no_broker() {
     let mut cluster = Cluster::with(&[1, 2, 3]);

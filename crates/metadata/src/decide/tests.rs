@@ -1,10 +1,10 @@
-//! Each decision by examples, and what these tests share with the others.
+//! Example-based tests of each decision, and helpers shared with the other tests.
 
 use super::*;
 use crate::command::*;
 use headwater_types::{BrokerId, DirectoryId, PartitionIndex};
 
-/// A broker that wants to register.
+/// A broker's registration command.
 pub(crate) fn broker(id: i32) -> RegisterBroker {
     let mut bytes = [0xa0u8; 16];
     bytes[12..].copy_from_slice(&id.to_be_bytes());
@@ -43,7 +43,7 @@ impl World {
         self.run_under(command, &Policy::free())
     }
 
-    /// The same under other rules.
+    /// Like `run`, with the given policy.
     pub(crate) fn run_under(
         &mut self,
         command: Command,
@@ -64,7 +64,7 @@ impl World {
     }
 }
 
-/// A topic with defaults all over.
+/// A topic with all defaults.
 pub(crate) fn create(name: &str) -> NewTopic {
     NewTopic { name: name.to_owned(), ..NewTopic::default() }
 }
@@ -511,7 +511,7 @@ fn leaders_move_when_a_broker_goes_and_come_back_with_it() {
     let decided = alter(&mut world, &wish).unwrap();
     assert_eq!(decided.isr.len(), 2);
     assert_eq!(alter(&mut world, &wish).unwrap_err().code, ErrorCode::InvalidUpdateVersion);
-    // An earlier wish may still be on its way, and must not be granted behind this answer.
+    // An earlier request may still be in flight, and must not succeed after this response.
     let again = PartitionAlteration { partition_epoch: decided.partition_epoch, ..wish.clone() };
     let confirmed = alter(&mut world, &again).unwrap();
     assert_eq!(confirmed.isr, decided.isr);
@@ -580,7 +580,7 @@ fn on(name: &str, replicas: &[i32]) -> NewTopic {
     NewTopic { assignments: vec![(PartitionIndex(0), replicas)], ..create(name) }
 }
 
-/// Sets `min.insync.replicas` of a topic, or with an empty name of all.
+/// Sets `min.insync.replicas` for a topic, or as the cluster default if the name is empty.
 fn set_minimum(topic: &str, minimum: &str) -> Command {
     let resource = match topic {
         "" => ConfigResource::all_brokers(),
@@ -628,7 +628,7 @@ fn a_broker_that_returns_with_an_empty_folder_is_not_elected() {
         let topic = world.image.topic_named(name).unwrap();
         topic.partition(PartitionIndex(0)).unwrap().clone()
     };
-    // 2 is away, so 1 is the only one that has everything. Then 1 comes back with another folder.
+    // Broker 2 is fenced, so only broker 1 has all records. Then broker 1 returns with another log directory.
     world.run(Command::FenceBroker(BrokerId(2))).unwrap();
     assert_eq!(state(&world, "shared").isr, [BrokerId(1)]);
     let new_folder = Uuid([0x99; 16]);
@@ -642,7 +642,7 @@ fn a_broker_that_returns_with_an_empty_folder_is_not_elected() {
     assert_eq!(shared.directory_of(BrokerId(1)), Some(new_folder));
     assert_eq!(state(&world, "only").leader, None, "it must not begin empty by itself");
 
-    // 2 has not told which of its folders holds the replica, and comes back with one of them.
+    // Broker 2 has not reported which log directory holds the replica, and returns with only one of them.
     let mut world =
         World { image: image_with_brokers([broker(1), two.clone()]), ..World::default() };
     world.run(create_all(vec![on("t", &[2, 1])])).unwrap();
@@ -691,7 +691,7 @@ fn another_broker_leads_what_a_failed_folder_holds() {
     assert_eq!((failed.leader, &failed.isr), (Some(BrokerId(1)), &vec![BrokerId(1)]));
     let whole = state(&world, "whole");
     assert_eq!((whole.leader, whole.isr.len()), (Some(BrokerId(2)), 2));
-    // Its leader may have heard from it a moment ago.
+    // The leader may have just had a fetch from the failed replica, and tries to add it to the ISR.
     let wish = PartitionAlteration {
         partition: place(&world, "failed"),
         leader_epoch: failed.leader_epoch,
@@ -715,7 +715,8 @@ fn a_folder_that_took_the_place_of_a_lost_one_has_no_eligible_replicas() {
     for (name, replicas) in [("shared", &[1, 2][..]), ("only", &[1])] {
         world.run(create_all(vec![on(name, replicas)])).unwrap();
     }
-    // 2 is away, so 1 is the only one that has everything. Then 1 comes back with an empty folder of the same id.
+    // Broker 2 is fenced, so only broker 1 has all records. Then broker 1 returns with an empty log directory of the
+    // same id.
     world.run(Command::FenceBroker(BrokerId(2))).unwrap();
     let mut again = broker(1);
     (again.incarnation_id, again.fenced) = (Uuid([3; 16]), true);

@@ -1,4 +1,4 @@
-//! Widening and deleting topics.
+//! Adding partitions to topics, and deleting topics.
 
 use super::configs::ElectionRules;
 use super::extensions::{check_not_mirrored, tiers};
@@ -18,7 +18,7 @@ use crate::record::{Kind, RemoveTopicRecord};
 use headwater_types::{ErrorCode, PartitionIndex, TopicId};
 use std::sync::Arc;
 
-/// Topics that brokers keep for themselves. The partition of each key depends on their number of partitions.
+/// The brokers' internal topics. A key's partition depends on their partition count.
 pub const INTERNAL_TOPICS: [&str; 3] = [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, SHARE_STATE_TOPIC];
 
 /// The topic that keeps the delivery state of share groups.
@@ -92,7 +92,7 @@ pub(super) fn plan_more(
             more.name, more.count
         ));
     }
-    // Kafka takes them and counts its partitions at start: then most groups begin anew, at once or later.
+    // Kafka allows this, but reads the partition count at startup. Most groups then lose their state, at once or later.
     if INTERNAL_TOPICS.contains(&&*more.name) {
         return refuse(format!(
             "The number of partitions of {} cannot be changed: its records would not be found \
@@ -153,7 +153,7 @@ pub(super) fn delete(
     }
     check_item_count(command.topics.len())?;
     let duplicates = duplicates(command.topics.iter());
-    // A topic named twice, once by name and once by id, is found by its identity.
+    // Compare ids to find a topic that is listed once by name and once by id.
     let twice = {
         let image = out.image();
         let ids = command.topics.iter().filter_map(|topic| find(image, topic).ok());

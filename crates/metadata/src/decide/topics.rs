@@ -27,7 +27,7 @@ pub(super) fn create(
     check_item_count(command.topics.len())?;
     check_partition_count(out.image(), command, context)?;
     let duplicates = duplicates(command.topics.iter().map(|topic| topic.name.as_str()));
-    // Names are checked against what was there before: two new ones may collide, as in Kafka.
+    // Check names against the image from before the request. As in Kafka, two new names may collide with each other.
     let before = out.image().clone();
     let mut placer = Placer::new(&before, (context.ids)());
     let mut results: Vec<ItemResult<CreatedTopic>> = Vec::with_capacity(command.topics.len());
@@ -56,7 +56,7 @@ pub(super) struct Plan {
     replication_factor: i16,
 }
 
-/// Kafka refuses the request as a whole where all its topics together are too wide.
+/// As in Kafka, rejects the whole request if its topics have too many partitions in total.
 fn check_partition_count(
     image: &Image,
     command: &CreateTopics,
@@ -81,7 +81,7 @@ fn check_partition_count(
     check_cluster_size(image, wished)
 }
 
-/// Refuses what would make the image too large.
+/// Rejects new partitions beyond the cluster's limit.
 pub(super) fn check_cluster_size(image: &Image, additional: usize) -> Result<(), CommandError> {
     let total = image.partition_count().saturating_add(additional);
     if total > limits::PARTITIONS_PER_CLUSTER_MAX {
@@ -95,7 +95,7 @@ pub(super) fn check_cluster_size(image: &Image, additional: usize) -> Result<(),
     Ok(())
 }
 
-/// What is named more than once.
+/// The items that appear more than once.
 pub(super) fn duplicates<T: Ord + Copy>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
     items.filter(|&item| !seen.insert(item)).collect()
@@ -144,11 +144,11 @@ pub(super) fn check_new_name(before: &Image, name: &str) -> Result<(), CommandEr
     check_topic_name(name)
 }
 
-/// Whether a topic may have a name.
+/// Validates a topic name.
 ///
 /// # Errors
 ///
-/// [`ErrorCode::InvalidTopicException`] with Kafka's words.
+/// [`ErrorCode::InvalidTopicException`] with Kafka's message.
 pub fn check_topic_name(name: &str) -> Result<(), CommandError> {
     let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '_' | '-');
     let reason = if name.is_empty() {
@@ -241,7 +241,7 @@ fn unable_to_replicate(replicas: usize, error: CommandError) -> CommandError {
     CommandError::new(error.code, text)
 }
 
-/// Kafka's words where no replica could lead.
+/// Kafka's error if no replica can lead.
 pub(super) fn all_fenced() -> CommandError {
     CommandError::new(
         ErrorCode::InvalidReplicationFactor,
@@ -294,7 +294,7 @@ fn manual_partitions(before: &Image, topic: &NewTopic) -> ItemResult<Vec<Partiti
     Ok(partitions.into_values().collect())
 }
 
-/// Kafka's words where nobody of a chosen assignment could lead.
+/// Kafka's error if no broker of a manual assignment can lead.
 pub(super) fn fenced(index: PartitionIndex) -> CommandError {
     CommandError::new(
         ErrorCode::InvalidReplicaAssignment,
@@ -305,11 +305,11 @@ pub(super) fn fenced(index: PartitionIndex) -> CommandError {
     )
 }
 
-/// Whether the caller's choice of replicas for one partition is possible.
+/// Validates a manual replica assignment for one partition.
 ///
 /// # Errors
 ///
-/// Why it is not, in Kafka's words.
+/// The assignment is invalid. The error has Kafka's message.
 pub fn check_assignment(
     image: &Image,
     replicas: &[BrokerId],
@@ -346,7 +346,7 @@ pub fn check_assignment(
     }
 }
 
-/// A partition at the beginning of its life; `None` where none of its replicas could lead.
+/// The initial state of a partition; `None` if none of its replicas can lead.
 pub(super) fn new_partition(image: &Image, replicas: Vec<BrokerId>) -> Option<PartitionImage> {
     let isr: Vec<BrokerId> =
         replicas.iter().copied().filter(|&broker| image.is_active(broker)).collect();
@@ -365,8 +365,8 @@ pub(super) fn new_partition(image: &Image, replicas: Vec<BrokerId>) -> Option<Pa
     })
 }
 
-/// If too few replicas of a new partition are in sync, it commits nothing. So the absent ones are eligible. Otherwise the
-/// partition would have no leader for ever if its first one lost its disk.
+/// Adds a new partition's absent replicas to the ELR if its ISR is below the minimum. This is safe because such a
+/// partition commits nothing. Otherwise it would stay leaderless forever if its first leader lost its disk.
 pub(super) fn make_absent_eligible(partitions: &mut [PartitionImage], rules: ElectionRules) {
     for new in
         partitions.iter_mut().filter(|new| new.isr.len() < new.min_in_sync(rules.min_in_sync))
@@ -397,7 +397,7 @@ fn emit_topic(
     })
 }
 
-/// Emits a topic with all that it has.
+/// Emits the records of a topic, its configs and its partitions.
 pub(super) fn emit_records(
     out: &mut Emitter,
     id: TopicId,

@@ -1,12 +1,12 @@
 //! How a partition's state changes: its replicas, its in-sync set, its eligible leaders, its leader.
 //!
-//! Every change of a partition goes through [`Transition`], so that these rules stand in one place:
+//! Every change of a partition goes through [`Transition`], so that these rules are in one place:
 //!
 //! - While fewer than `min.insync.replicas` are in sync, a replica that leaves stays eligible as leader, because no
 //!   record is committed without it (KIP-966). The in-sync set may become empty.
 //! - An unclean election prefers the replica that was in sync last and still has its log. Apache Kafka takes the first
 //!   live replica, even an empty one.
-//! - A reassignment ends with the change that has its new replicas in sync (KIP-455).
+//! - A reassignment completes in the same change that brings its new replicas into the ISR (KIP-455).
 
 use super::configs::ElectionRules;
 use super::{DecideContext, Emitter};
@@ -15,7 +15,7 @@ use crate::image::{Image, PartitionImage, TopicImage};
 use crate::record::Kind;
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch};
 
-/// A change of one partition's state in the making.
+/// Builds a change to one partition's state.
 pub(super) struct Transition<'a> {
     /// The brokers as they are after the change.
     pub(super) image: &'a Image,
@@ -25,7 +25,7 @@ pub(super) struct Transition<'a> {
     pub(super) new: PartitionImage,
     /// The topic's rules.
     pub(super) rules: ElectionRules,
-    /// The first replica takes over if it may lead. Otherwise the leader stays while it may.
+    /// If set, the preferred replica takes over if it can lead. Otherwise the current leader stays as long as it can.
     pub(super) elect_preferred: bool,
     /// An operator has asked for this election.
     pub(super) is_requested: bool,
@@ -38,7 +38,7 @@ pub(super) struct Transition<'a> {
 }
 
 impl<'a> Transition<'a> {
-    /// A change that changes nothing yet.
+    /// Starts from the unchanged state.
     pub(super) fn new(image: &'a Image, old: &'a PartitionImage, rules: ElectionRules) -> Self {
         Self {
             image,
@@ -70,7 +70,7 @@ impl<'a> Transition<'a> {
         self.lost = Some(broker);
     }
 
-    /// Names the log folder of a replica.
+    /// Sets the log directory of a replica.
     pub(super) fn set_directory(&mut self, broker: BrokerId, directory: DirectoryId) {
         let mut places = self.new.replicas.iter().zip(&mut self.new.directories);
         if let Some((_, place)) = places.find(|(replica, _)| **replica == broker) {
@@ -78,7 +78,7 @@ impl<'a> Transition<'a> {
         }
     }
 
-    /// Replaces the replicas and ends any reassignment. Replicas that stay keep their log folders.
+    /// Replaces the replicas and ends any reassignment. Remaining replicas keep their log directories.
     pub(super) fn set_replicas(&mut self, replicas: Vec<BrokerId>) {
         let directory = |&id: &BrokerId| {
             let default = || Some(self.image.broker(id)?.default_directory());
@@ -97,8 +97,8 @@ impl<'a> Transition<'a> {
         self.complete_reassignment();
         self.new.elr = self.eligible();
         self.elect();
-        // The election may have put the last new replica in sync. An automatic unclean one leaves the old replica
-        // assigned, because its broker may only be restarting, and would delete the records without a copy.
+        // The election may have put the last new replica into the ISR. After an automatic unclean election, keep the
+        // old replica assigned: its broker may only be restarting, and would delete records that have no other copy.
         if self.is_requested || !self.rules.unclean {
             self.complete_reassignment();
         }
@@ -117,7 +117,8 @@ impl<'a> Transition<'a> {
         if new == *old && !self.restart_leader {
             return None;
         }
-        // A removed replica deletes its log. In a new epoch its earlier fetches do not count if it is added again.
+        // A removed replica deletes its log. Bump the leader epoch, so that its earlier fetches do not count if it is
+        // added again.
         let loses_replica = old.replicas.iter().any(|id| !new.replicas.contains(id));
         if new.leader != old.leader || self.restart_leader || loses_replica {
             new.leader_epoch = LeaderEpoch(old.leader_epoch.0.saturating_add(1));
@@ -161,7 +162,7 @@ impl<'a> Transition<'a> {
                 self.new.isr = vec![leader];
             }
         } else if let Some(leader) = self.unclean_leader() {
-            // The other replicas give up all records that this one lacks.
+            // The other replicas will truncate all records that this one lacks.
             self.new.leader = Some(leader);
             self.new.isr = vec![leader];
             self.new.elr.clear();
@@ -182,7 +183,7 @@ impl<'a> Transition<'a> {
     fn unclean_leader(&self) -> Option<BrokerId> {
         let new = &self.new;
         let mut ranked = Vec::new();
-        // If no replica is known to be complete, the last leader has the best chance (KIP-966).
+        // If no replica is known to be complete, the last leader is the best candidate (KIP-966).
         if self.rules.unclean || new.isr.is_empty() && new.elr.is_empty() {
             ranked.extend(new.last_known_leader());
         }

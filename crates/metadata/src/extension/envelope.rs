@@ -1,9 +1,9 @@
-//! Carries extensions inside the released types, in places that no client's request can fill.
+//! Carries extensions inside the released types, in fields that no client request can set this way.
 //!
-//! Only the wire codec also knows those places. Code that interprets a command or a record matches on
+//! Only this module and the wire codec know that encoding. Code that interprets a command or a record matches on
 //! [`OpenCommand`] or [`OpenKind`].
 //!
-//! In memory a command and its reply stand in the place of the cluster's id. Between nodes they have fields of their own.
+//! In memory, a command and its reply are stored in the cluster id field. Between nodes, they have their own fields.
 //!
 //! A record is stored as a config of client metrics that has a topic id. An older Headwater can read that far enough to
 //! say that `headwater.version` is too new. It would report an unknown kind of record as damage.
@@ -18,7 +18,7 @@ use base64::prelude::{BASE64_STANDARD_NO_PAD as BASE64, Engine as _};
 use prost::Message;
 use std::fmt;
 
-/// No cluster's id begins with it.
+/// The prefix of an encoded extension. No real cluster id begins with it.
 const MARK: &str = "\0extension:";
 
 const RECORD_TYPE: i32 = ConfigResourceKind::ClientMetrics as i32;
@@ -28,7 +28,7 @@ fn seal(bytes: &[u8]) -> String {
     MARK.to_owned() + &BASE64.encode(bytes)
 }
 
-/// The encoded extension or reply that stands in the place of a cluster's id.
+/// Extracts the encoded extension or reply from a cluster id field.
 pub(crate) fn open(cluster_id: &str) -> Option<Vec<u8>> {
     Some(BASE64.decode(cluster_id.strip_prefix(MARK)?).unwrap_or_default())
 }

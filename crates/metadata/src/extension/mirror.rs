@@ -25,7 +25,7 @@ pub enum MirrorState {
     Paused = 1,
     /// Records are still copied. The topic stops once it has all of them.
     Stopping = 2,
-    /// The topic takes writes. This is final.
+    /// The topic accepts writes. This is final.
     Stopped = 3,
     /// The topic is about to be replaced by a new copy. A mirror never has this state.
     Recovering = 4,
@@ -83,10 +83,10 @@ impl fmt::Debug for MirrorSettings {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mirror {
     pub name: String,
-    /// No other cluster is read.
+    /// The mirror reads only from the cluster with this id.
     pub source_cluster_id: String,
     pub settings: MirrorSettings,
-    /// It governs new topics, ACLs and quotas. Each topic has a state of its own.
+    /// The state that applies to new topics, ACLs and quotas. Each topic also has its own state.
     pub state: MirrorState,
     /// Whether an ACL at the source is to deny writes to the topics that are stopping.
     pub fences_source: bool,
@@ -113,7 +113,7 @@ pub struct MirrorTopic {
 }
 
 impl MirrorTopic {
-    /// A failure of this partition is one of the whole topic.
+    /// A failure recorded under this index applies to the whole topic.
     pub const ALL_PARTITIONS: PartitionIndex = PartitionIndex(-1);
 
     pub fn is_read_only(&self) -> bool {
@@ -134,10 +134,10 @@ impl MirrorTopic {
 /// A topic as the source has it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourceTopic {
-    /// It has no assignments. Its configs and its replication factor count only for a new copy.
+    /// The topic, without assignments. Its configs and replication factor apply only to a new copy.
     pub topic: NewTopic,
     pub source_id: TopicId,
-    /// The least leader epoch of the copy's partitions.
+    /// The minimum leader epoch of the copy's partitions.
     pub epoch: LeaderEpoch,
 }
 
@@ -152,8 +152,8 @@ pub enum MirrorChange {
     Alter(MirrorSettings),
     /// All topics must be stopped.
     Delete,
-    /// Without topics it is for the mirror and all its topics. `Mirroring` clears failures. `Recovering` is only for topics
-    /// that have one. `Stopped` is refused, and stopped topics stay so.
+    /// With no topics listed, it applies to the mirror and all its topics. `Mirroring` clears failures. `Recovering`
+    /// applies only to topics with a failure. `Stopped` is rejected, and stopped topics stay stopped.
     SetState {
         topics: Vec<String>,
         state: MirrorState,

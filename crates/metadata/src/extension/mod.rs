@@ -24,14 +24,14 @@ use headwater_security::acl::{Acl, AclFilter};
 use headwater_security::sasl::{ScramCredential, ScramHash};
 use headwater_types::{TopicId, Uuid};
 
-/// Any command, without its envelope. It grows through [`Extension`].
+/// Any command, without its envelope. New commands are added to [`Extension`].
 pub(crate) enum OpenCommand<'a> {
     /// It carries no extension, so each variant means what its name says.
     Plain(&'a Command),
     Extension(Extension),
 }
 
-/// Any record, without its envelope. It grows through [`Record`].
+/// Any record, without its envelope. New records are added to [`Record`].
 pub(crate) enum OpenKind<'a> {
     /// It carries no extension, so each variant means what its name says.
     Plain(&'a Kind),
@@ -42,15 +42,15 @@ pub(crate) enum OpenKind<'a> {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Extension {
-    /// Gets [`Reply::Items`]. An ACL that exists is no error.
+    /// Returns [`Reply::Items`]. Creating an existing ACL is not an error.
     CreateAcls(Vec<Acl>),
-    /// Gets [`Reply::Acls`].
+    /// Returns [`Reply::Acls`].
     DeleteAcls(Vec<AclFilter>),
-    /// Gets [`Reply::Items`].
+    /// Returns [`Reply::Items`].
     AlterScram(Vec<ScramChange>),
-    /// Gets [`Reply::Items`].
+    /// Returns [`Reply::Items`].
     AlterQuotas { changes: Vec<QuotaChange>, validate_only: bool },
-    /// Gets [`Reply::Token`]. The token expires after `period_ms`, and can be renewed within `lifetime_ms`.
+    /// Returns [`Reply::Token`]. The token expires after `period_ms`, and can be renewed within `lifetime_ms`.
     CreateToken {
         owner: String,
         requester: String,
@@ -58,15 +58,15 @@ pub enum Extension {
         lifetime_ms: i64,
         period_ms: i64,
     },
-    /// Gets [`Reply::Token`].
+    /// Returns [`Reply::Token`].
     RenewToken { id: String, by: String, period_ms: i64 },
-    /// Gets [`Reply::Token`]. A negative period removes the token.
+    /// Returns [`Reply::Token`]. A negative period removes the token.
     ExpireToken { id: String, by: String, period_ms: i64 },
-    /// Gets an empty [`Reply::Items`].
+    /// Returns an empty [`Reply::Items`].
     RemoveExpiredTokens,
-    /// Gets [`Reply::Items`].
+    /// Returns [`Reply::Items`].
     Mirror { name: String, change: MirrorChange },
-    /// Gets [`Reply::Items`] with one item.
+    /// Returns [`Reply::Items`] with one item.
     Tier(TierChange),
 }
 
@@ -92,7 +92,7 @@ impl Extension {
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub enum Reply {
-    /// For each item of the command in order.
+    /// One result per item, in the command's order.
     Items(Vec<ItemResult<()>>),
     /// The ACLs that each filter has matched.
     Acls(Vec<Vec<Acl>>),
@@ -187,6 +187,6 @@ pub struct DelegationToken {
     pub issued_ms: i64,
     /// At most `max_ms`.
     pub expiry_ms: i64,
-    /// No renewal reaches beyond it.
+    /// The latest expiry time that a renewal can set.
     pub max_ms: i64,
 }

@@ -45,7 +45,7 @@ impl QuotaKey {
 pub struct QuotaEntity {
     pub user: Option<Arc<str>>,
     pub client_id: Option<Arc<str>>,
-    /// As `IpAddr` prints it. It excludes the other two.
+    /// The address as `IpAddr` prints it. It cannot be combined with a user or a client id.
     pub ip: Option<Arc<str>>,
 }
 
@@ -57,7 +57,7 @@ pub struct QuotaChange {
     pub values: Vec<(QuotaKey, Option<f64>)>,
 }
 
-/// All quotas of a cluster. A copy costs a pointer.
+/// All quotas of a cluster. Cloning copies only a pointer.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Quotas(RedBlackTreeMapSync<QuotaEntity, BTreeMap<QuotaKey, f64>>);
 

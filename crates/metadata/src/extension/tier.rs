@@ -8,13 +8,13 @@ use std::collections::BTreeSet;
 #[non_exhaustive]
 pub struct TierTopic {
     pub topic_id: TopicId,
-    /// Names its folder in the store. It is new each time that tiering is turned on.
+    /// Identifies its directory in the remote store. A new one is generated each time tiering is enabled.
     pub tier_id: Uuid,
     /// The partitions that have uploaded a segment. Their manifests must exist.
     pub uploaded: BTreeSet<i32>,
 }
 
-/// The folder of a topic that was deleted, or is no longer tiered.
+/// The remote directory of a topic that was deleted, or is no longer tiered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TierDeletion {
@@ -28,10 +28,10 @@ pub struct TierDeletion {
 pub enum TierChange {
     /// These partitions have a segment in the store. Each is a topic id, a tier id and an index. An old tier id is ignored.
     Uploaded(Vec<(TopicId, Uuid, i32)>),
-    /// The folder with this tier id is empty.
+    /// The remote directory with this tier id is now empty.
     Deleted(Uuid),
-    /// Creates a topic for a folder in the store, with leader epochs of at least `epoch`. The tier id must not be in use by
-    /// another topic, or being deleted.
+    /// Creates a topic from a directory in the remote store, with leader epochs of at least `epoch`. The tier id must
+    /// not be in use by another topic, or being deleted.
     Restore {
         name: String,
         tier_id: Uuid,

@@ -1,8 +1,7 @@
-//! From records to images: the one road by which an image changes.
+//! Applies records to images. This is the only way in which an image changes.
 //!
-//! `apply` accepts what a snapshot and a later log may leave: a removal of what is not there is no
-//! error. It refuses what it does not understand, since skipping a record would make this node's
-//! image differ from the others' without a word.
+//! `apply` tolerates an overlap of a snapshot and the log, so removing something that does not exist is not an error.
+//! It rejects unknown records, because skipping one would silently make this node's image differ from the others'.
 
 use super::{
     BrokerImage, Changes, ConfigResource, ConfigResourceKind, Configs, Delta, Endpoint,
@@ -22,7 +21,7 @@ use std::sync::Arc;
 /// A record that cannot be applied: the log is damaged or written by a newer version.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ApplyError {
-    /// No kind that this version knows.
+    /// This version does not know the record's kind.
     #[error("a record of a kind that this version does not know")]
     UnknownKind,
     /// A number outside its type's range.
@@ -32,10 +31,10 @@ pub enum ApplyError {
         record: &'static str,
         /// The field.
         field: &'static str,
-        /// What it holds.
+        /// The field's value.
         value: i64,
     },
-    /// The record speaks of a topic that does not exist.
+    /// The record refers to a topic that does not exist.
     #[error("a record for topic {topic}, which does not exist")]
     NoSuchTopic {
         /// The topic's id.
@@ -48,10 +47,10 @@ pub enum ApplyError {
         topic: TopicId,
         /// The record's partition.
         partition: i32,
-        /// How many there are.
+        /// The topic's partition count.
         count: usize,
     },
-    /// Two topics of one name.
+    /// Another topic already has this name.
     #[error("a record for a topic named {name:?}, which another topic is already")]
     NameTaken {
         /// The name.
@@ -62,7 +61,7 @@ pub enum ApplyError {
     OtherCluster {
         /// This cluster's id.
         expected: String,
-        /// The record's.
+        /// The cluster id in the record.
         found: String,
     },
 }
@@ -71,14 +70,14 @@ pub enum ApplyError {
 ///
 /// # Errors
 ///
-/// The record cannot be applied; the image is to be thought of as unreadable from there on.
+/// The record cannot be applied. Treat the metadata as unreadable from this record on.
 pub fn apply(image: &Image, record: &MetadataRecord) -> Result<Image, ApplyError> {
     let mut builder = ImageBuilder::new(image);
     builder.apply(record)?;
     Ok(builder.finish(image.position()))
 }
 
-/// An image in the making. It sees each record as soon as it is applied.
+/// Builds an image. Each record is visible as soon as it is applied.
 #[derive(Clone, Debug)]
 pub struct ImageBuilder {
     image: Image,
@@ -91,7 +90,7 @@ impl ImageBuilder {
         Self { image: image.clone(), changes: Changes::default() }
     }
 
-    /// What it holds so far; its position is that of the image it began with.
+    /// The image so far. It still has the position of the starting image.
     pub fn image(&self) -> &Image {
         &self.image
     }
@@ -114,7 +113,7 @@ impl ImageBuilder {
     ///
     /// # Errors
     ///
-    /// The record cannot be applied. What was applied before stays.
+    /// The record cannot be applied. Earlier records stay applied.
     pub fn apply(&mut self, record: &MetadataRecord) -> Result<(), ApplyError> {
         let kind = record.kind.as_ref().ok_or(ApplyError::UnknownKind)?;
         match OpenKind::read(kind) {
@@ -127,7 +126,8 @@ impl ImageBuilder {
                 }
                 self.image.extensions.apply(record);
             }
-            // The controller refuses such an image and names its level. An error here would look like damage.
+            // Skip the record, because the controller rejects such an image and reports its level. An error here would
+            // look like damage.
             Err(_) if self.image.feature_level(version::FEATURE) > version::SUPPORTED.max_level => {
             }
             Err(_) => return Err(ApplyError::UnknownKind),
@@ -246,7 +246,7 @@ impl ImageBuilder {
         }
     }
 
-    /// The topic, to be changed: a copy of its own unless this builder made it already.
+    /// Returns the topic for modification. It is cloned first, unless this builder already owns it.
     fn topic_mut(&mut self, id: TopicId) -> Result<&mut TopicImage, ApplyError> {
         self.changes.topics.insert(id);
         match self.image.topics.get_mut(&id) {
@@ -459,7 +459,7 @@ mod tests {
             let image = builder.finish(Position::default());
             let count: usize = image.topics().map(|topic| topic.partition_count()).sum();
             prop_assert_eq!(image.partition_count(), count);
-            // What was refused has left no trace.
+            // Rejected records must have had no effect.
             let mut again = ImageBuilder::new(&Image::default());
             for record in &applied {
                 again.apply(record).unwrap();

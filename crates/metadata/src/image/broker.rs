@@ -26,7 +26,7 @@ impl SecurityProtocol {
         self as i16
     }
 
-    /// The protocol behind Kafka's number.
+    /// The protocol for Kafka's code.
     pub const fn from_code(code: i32) -> Option<Self> {
         match code {
             0 => Some(Self::Plaintext),
@@ -92,7 +92,7 @@ pub struct FeatureRange {
 }
 
 impl FeatureRange {
-    /// Whether the node can live with a level; 0 means that the feature is off.
+    /// Whether the node supports a level; 0 means that the feature is off.
     pub const fn contains(self, level: i16) -> bool {
         self.min_level <= level && level <= self.max_level
     }
@@ -103,17 +103,18 @@ impl FeatureRange {
 pub struct BrokerImage {
     /// Its node id.
     pub id: BrokerId,
-    /// Counts incarnations over the whole cluster; fences what an earlier one sends late.
+    /// The broker epoch, from a cluster-wide counter of incarnations. It fences late requests from an earlier
+    /// incarnation.
     pub epoch: i64,
-    /// Drawn by the broker's process at its start.
+    /// A random id that the broker process generates at startup.
     pub incarnation_id: Uuid,
     /// Its listeners.
     pub endpoints: Vec<Endpoint>,
-    /// What it can live with.
+    /// The feature levels that it supports.
     pub features: BTreeMap<Arc<str>, FeatureRange>,
     /// Its rack, where one is configured.
     pub rack: Option<Arc<str>>,
-    /// The ids of its log folders.
+    /// The ids of its log directories.
     pub log_dirs: Vec<DirectoryId>,
     /// A fenced broker leads nothing and joins no in-sync set.
     pub fenced: bool,
@@ -132,8 +133,8 @@ impl BrokerImage {
         self.endpoints.iter().find(|endpoint| &*endpoint.name == listener)
     }
 
-    /// The log folder that a new replica on this broker gets: its only one, or
-    /// [`DirectoryId::ZERO`] while the broker itself is to choose among several.
+    /// The log directory of a new replica on this broker: its only one, or [`DirectoryId::ZERO`] if the broker must
+    /// choose among several.
     pub fn default_directory(&self) -> DirectoryId {
         match self.log_dirs.as_slice() {
             [only] => *only,

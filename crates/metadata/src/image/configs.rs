@@ -1,4 +1,4 @@
-//! What was set for a resource, and which resources there are.
+//! Config resources and their overrides.
 
 use crate::config::Hidden;
 use rpds::RedBlackTreeMapSync;
@@ -46,7 +46,7 @@ impl ConfigResourceKind {
         self as i8
     }
 
-    /// The kind behind Kafka's number.
+    /// The kind for Kafka's code.
     pub const fn from_code(code: i8) -> Option<Self> {
         match code {
             2 => Some(Self::Topic),
@@ -58,12 +58,12 @@ impl ConfigResourceKind {
     }
 }
 
-/// Something that has configs.
+/// A resource that has configs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConfigResource {
-    /// What it is.
+    /// The resource type.
     pub kind: ConfigResourceKind,
-    /// Which one.
+    /// The resource name.
     pub name: Arc<str>,
 }
 

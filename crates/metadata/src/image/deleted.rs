@@ -34,7 +34,7 @@ impl DeletedTopics {
         }
     }
 
-    /// The topic exists again, because an operator has adopted its folders.
+    /// Forgets a deletion when the topic exists again, because an operator has adopted its directories.
     pub fn remove(&mut self, id: TopicId) {
         if self.ids.remove_mut(&id) {
             self.oldest_first = self.oldest_first().filter(|other| *other != id).collect();

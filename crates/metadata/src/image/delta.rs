@@ -1,11 +1,11 @@
-//! How two images differ: what a node has to do to follow.
+//! The differences between two images, which a node must act on.
 
 use super::{ConfigResource, Image, TopicImage};
 use headwater_types::{BrokerId, PartitionIndex, TopicId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// What may differ between two images, collected while records are applied.
+/// The parts that may differ between two images, collected while records are applied.
 #[derive(Clone, Debug, Default)]
 pub struct Changes {
     pub(super) cluster_id: bool,
@@ -18,18 +18,18 @@ pub struct Changes {
 /// How a later image differs from an earlier one.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Delta {
-    /// The cluster's id was fixed.
+    /// The cluster id was set.
     pub cluster_id: bool,
     /// Finalised features changed.
     pub features: bool,
     /// Brokers that were registered, changed or removed.
     pub brokers: Vec<BrokerId>,
-    /// Topics that are new. One that was deleted and created anew under the same name is here and
-    /// in `topics_deleted`, as two topics.
+    /// New topics. A topic that was deleted and recreated under the same name appears here and in `topics_deleted`, as
+    /// two topics.
     pub topics_created: Vec<Arc<TopicImage>>,
-    /// Topics that are gone, as they were.
+    /// Deleted topics, in their last state.
     pub topics_deleted: Vec<Arc<TopicImage>>,
-    /// Topics that are there in both, but not the same.
+    /// Topics that exist in both images and have changed.
     pub topics_changed: Vec<TopicChange>,
     /// Resources other than topics whose configs changed.
     pub configs: Vec<ConfigResource>,
@@ -38,11 +38,11 @@ pub struct Delta {
 /// How a topic changed.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicChange {
-    /// As it was.
+    /// The topic before the change.
     pub old: Arc<TopicImage>,
-    /// As it is.
+    /// The topic after the change.
     pub new: Arc<TopicImage>,
-    /// Whether what was set for it changed.
+    /// Whether its configs changed.
     pub configs_changed: bool,
     /// Partitions that are new or whose state changed.
     pub partitions: Vec<PartitionIndex>,
@@ -55,11 +55,11 @@ impl Delta {
     }
 }
 
-/// How `new` differs from `old`, found by comparing them; costs a step for each topic.
+/// Compares `old` and `new`. The cost is linear in the number of topics.
 ///
-/// Whoever applies records gets the same from
-/// [`ImageBuilder::finish_with_delta`](super::ImageBuilder::finish_with_delta) at the cost of the
-/// changes alone.
+/// A caller that applies records gets the same result from
+/// [`ImageBuilder::finish_with_delta`](super::ImageBuilder::finish_with_delta), at a cost that depends only on the
+/// changes.
 pub fn delta(old: &Image, new: &Image) -> Delta {
     let mut changes = Changes {
         cluster_id: old.cluster_id != new.cluster_id,
@@ -86,7 +86,7 @@ pub fn delta(old: &Image, new: &Image) -> Delta {
 }
 
 impl Changes {
-    /// The differences among what may differ.
+    /// Compares only the parts that may have changed.
     pub(super) fn delta(self, old: &Image, new: &Image) -> Delta {
         let mut delta = Delta {
             cluster_id: self.cluster_id && old.cluster_id != new.cluster_id,

@@ -1,4 +1,4 @@
-//! From an image back to records: what a snapshot holds.
+//! Converts an image back into records, which are the contents of a snapshot.
 
 use super::{BrokerImage, ConfigResourceKind, Configs, Endpoint, Image, PartitionImage};
 use crate::record::{
@@ -9,7 +9,7 @@ use crate::record::{
 use headwater_types::{BrokerId, PartitionIndex, TopicId};
 
 impl Image {
-    /// The records that make this image out of an empty one, in order.
+    /// The records that rebuild this image from an empty one, in order.
     ///
     /// ```
     /// use headwater_metadata::image::{Image, ImageBuilder};
@@ -91,7 +91,7 @@ fn config_records<'a>(
 }
 
 impl BrokerImage {
-    /// The record that says all of this.
+    /// The record with this broker's full state.
     pub fn to_record(&self) -> BrokerRecord {
         BrokerRecord {
             broker_id: self.id.0,
@@ -116,7 +116,7 @@ impl BrokerImage {
 }
 
 impl PartitionImage {
-    /// The record that says all of this.
+    /// The record with this partition's full state.
     pub fn to_record(&self, topic: TopicId, index: PartitionIndex) -> PartitionRecord {
         let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect::<Vec<_>>();
         PartitionRecord {

@@ -1,4 +1,5 @@
-//! The part of the image that the records of [`extension`](crate::extension) make. A `Delta` tells only of tiered topics.
+//! The part of the image that is built from the records of [`extension`](crate::extension). Of these, a `Delta` reports
+//! only changes to tiered topics.
 
 use super::Image;
 use super::mirrors::Mirrors;

@@ -9,9 +9,9 @@ use headwater_types::{BrokerId, DirectoryId};
 pub struct MemberImage {
     /// Its node id.
     pub node: BrokerId,
-    /// The Raft id of its metadata folder.
+    /// The Raft id of its metadata directory.
     pub raft_id: u64,
-    /// The `directory.id` by which operators name that folder.
+    /// The `directory.id` by which operators refer to that directory.
     pub directory: DirectoryId,
     /// Where other nodes reach its controller.
     pub endpoint: Option<Endpoint>,
@@ -27,7 +27,7 @@ pub struct MemberImage {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(i32)]
 pub enum Vote {
-    /// It is no controller.
+    /// It does not have the controller role.
     Never = 0,
     /// It observes until an operator adds it to the voters.
     OnRequest = 1,
@@ -38,7 +38,7 @@ pub enum Vote {
 }
 
 impl MemberImage {
-    /// The record that says all of this.
+    /// The record with this member's full state.
     pub fn to_record(&self) -> MemberRecord {
         MemberRecord {
             node_id: self.node.0,

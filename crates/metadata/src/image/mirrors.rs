@@ -1,4 +1,4 @@
-//! The part of the image that tells of mirrors.
+//! The part of the image that describes mirrors.
 
 use super::Image;
 use crate::extension::{Mirror, MirrorTopic, Record};
@@ -69,7 +69,7 @@ impl Image {
         self.mirror_entry(name).filter(|entry| self.topic(entry.id).is_some())
     }
 
-    /// The same by the local id.
+    /// Like `mirror_topic`, by the local topic id.
     pub fn mirror_topic_by_id(&self, id: TopicId) -> Option<&MirrorTopic> {
         self.mirror_topic(&self.topic(id)?.name)
     }

@@ -1,8 +1,7 @@
-//! The image: everything a cluster's metadata says, at one position of the metadata log.
+//! The image: all of a cluster's metadata at one position of the metadata log.
 //!
-//! It is immutable and shares its structure with its predecessors, so a copy costs a few
-//! pointers and a reader may keep one as long as it likes. A new one is made by an
-//! [`ImageBuilder`] from records alone; nothing here decides.
+//! It is immutable and shares its structure with its predecessors, so a copy costs a few pointers and a reader may keep
+//! one indefinitely. An [`ImageBuilder`] builds a new one from records alone. This module makes no decisions.
 
 mod apply;
 mod broker;
@@ -32,7 +31,7 @@ use std::sync::Arc;
 /// How far into the metadata log an image reaches.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
-    /// Just behind the last entry applied; 0 for an empty image.
+    /// The offset after the last applied entry; 0 for an empty image.
     pub end: EndOffset,
     /// The epoch of that entry.
     pub epoch: LeaderEpoch,
@@ -57,12 +56,12 @@ pub struct Image {
     topics: RedBlackTreeMapSync<TopicId, Arc<TopicImage>>,
     topic_ids: RedBlackTreeMapSync<Arc<str>, TopicId>,
     deleted_topics: DeletedTopics,
-    /// Names of topics by the form in which `.` and `_` are the same, where they hold one of both:
-    /// their metrics would collide. Two such topics may only come into being together.
+    /// The topic names that contain `.` or `_`, keyed by the name with both normalised. Topics with the same key have
+    /// colliding metrics, and can only be created in the same request.
     unified_names: RedBlackTreeMapSync<Arc<str>, Arc<BTreeSet<Arc<str>>>>,
-    /// Of everything but topics, whose configs are in [`TopicImage::configs`].
+    /// The configs of all resources except topics, whose configs are in [`TopicImage::configs`].
     configs: configs::ByResource,
-    /// `0 <= partition_count`, the sum over all topics.
+    /// The total over all topics.
     partition_count: usize,
     next_producer_id: i64,
     last_broker_epoch: i64,
@@ -75,7 +74,7 @@ impl Image {
         self.position
     }
 
-    /// The cluster's id, once the first leader has fixed it.
+    /// The cluster id, once the first leader has set it.
     pub fn cluster_id(&self) -> Option<&Arc<str>> {
         self.cluster_id.as_ref()
     }
@@ -105,7 +104,7 @@ impl Image {
         self.brokers.size()
     }
 
-    /// Whether a broker may lead and join in-sync sets: registered, not fenced, not on its way out.
+    /// Whether a broker may lead and join ISRs: it is registered, not fenced, and not in controlled shutdown.
     pub fn is_active(&self, id: BrokerId) -> bool {
         self.broker(id).is_some_and(|broker| broker.is_active())
     }
@@ -120,7 +119,7 @@ impl Image {
         self.members.values()
     }
 
-    /// A topic by its identity.
+    /// A topic by its id.
     pub fn topic(&self, id: TopicId) -> Option<&Arc<TopicImage>> {
         self.topics.get(&id)
     }
@@ -151,7 +150,7 @@ impl Image {
         self.topic_ids.values().filter_map(|id| self.topics.get(id))
     }
 
-    /// All topics by name, from a name (included) on.
+    /// The topics in name order, starting at `first` (inclusive).
     pub fn topics_by_name_from<'a>(
         &'a self,
         first: &'a str,
@@ -171,7 +170,7 @@ impl Image {
         self.partition_count
     }
 
-    /// What was set for a resource; `None` where nothing is.
+    /// A resource's config overrides; `None` if it has none.
     pub fn configs(&self, resource: &ConfigResource) -> Option<&Arc<Configs>> {
         match resource.kind {
             ConfigResourceKind::Topic => {
@@ -182,22 +181,23 @@ impl Image {
         }
     }
 
-    /// Every resource but topics for which something is set, with what.
+    /// The config overrides of all resources except topics.
     pub fn config_resources(&self) -> impl Iterator<Item = (&ConfigResource, &Arc<Configs>)> {
         self.configs.0.iter()
     }
 
-    /// The first producer id that no broker was given.
+    /// The first producer id that has not been allocated to a broker.
     pub fn next_producer_id(&self) -> i64 {
         self.next_producer_id
     }
 
-    /// The highest broker epoch that was given.
+    /// The highest broker epoch assigned so far.
     pub fn last_broker_epoch(&self) -> i64 {
         self.last_broker_epoch
     }
 
-    /// The topic whose name differs from `name` at most in `.` and `_`, where either holds one.
+    /// An existing topic whose name collides with `name` when `.` and `_` count as equal. A name without either never
+    /// collides.
     pub fn colliding_topic(&self, name: &str) -> Option<&Arc<str>> {
         if !has_collision_chars(name) {
             return None;

@@ -8,8 +8,8 @@ use std::sync::Arc;
 /// Stands for `min.insync.replicas` if neither the topic nor the brokers set it.
 pub const MIN_IN_SYNC_UNSET: u8 = 0;
 
-/// `min.insync.replicas` for so many replicas if it is not set. Three replicas can lose one and still acknowledge
-/// nothing that only one disk holds.
+/// The default `min.insync.replicas` for a number of replicas. With three replicas, a partition can lose one and still
+/// never acknowledges a record that only one disk holds.
 pub const fn default_min_in_sync(replicas: usize) -> usize {
     if replicas >= 3 { 2 } else { 1 }
 }
@@ -17,11 +17,11 @@ pub const fn default_min_in_sync(replicas: usize) -> usize {
 /// A topic.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TopicImage {
-    /// Its identity.
+    /// Its id.
     pub id: TopicId,
     /// Its name.
     pub name: Arc<str>,
-    /// What was set for it.
+    /// Its config overrides.
     pub configs: Arc<Configs>,
     /// By index, without gaps.
     pub(super) partitions: VectorSync<PartitionImage>,
@@ -43,7 +43,7 @@ impl TopicImage {
         self.partitions.len()
     }
 
-    /// The replicas of its first partition, which by Kafka's rules is what new ones get. Replicas that a
+    /// The replica count of its first partition, which new partitions also get, as in Kafka. Replicas that a
     /// reassignment removes do not count.
     pub fn replication_factor(&self) -> usize {
         self.partitions.first().map_or(0, |partition| partition.target_replicas().len())
@@ -53,40 +53,41 @@ impl TopicImage {
 /// A partition.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PartitionImage {
-    /// Who holds it, the preferred leader first.
+    /// The assigned replicas, with the preferred leader first.
     pub replicas: Vec<BrokerId>,
-    /// The log folder of each replica, in the order of `replicas`; [`DirectoryId::ZERO`] where the
-    /// broker has not chosen yet.
+    /// The log directory of each replica, in the order of `replicas`; [`DirectoryId::ZERO`] if the broker has not
+    /// chosen one yet.
     pub directories: Vec<DirectoryId>,
     /// The in-sync replicas, a subset of `replicas`.
     pub isr: Vec<BrokerId>,
     /// The eligible leader replicas (KIP-966), a subset of `replicas` without those of `isr`.
     pub elr: Vec<BrokerId>,
-    /// The last leader, if `isr` is empty. Negative entries are no brokers: they rank replicas for an unclean election.
+    /// The last leader, if `isr` is empty. Negative entries are not broker ids: they rank replicas for an unclean
+    /// election.
     pub last_known_elr: Vec<BrokerId>,
-    /// What a reassignment adds.
+    /// The replicas that a reassignment adds.
     pub adding_replicas: Vec<BrokerId>,
-    /// What a reassignment removes.
+    /// The replicas that a reassignment removes.
     pub removing_replicas: Vec<BrokerId>,
     /// The leader, if it has one now.
     pub leader: Option<BrokerId>,
-    /// Counts leaders.
+    /// Increases with each leader change.
     pub leader_epoch: LeaderEpoch,
-    /// Counts changes of this state; what AlterPartition compares.
+    /// Increases with each change of this state. AlterPartition checks it.
     pub partition_epoch: i32,
     /// Whether the leader was elected uncleanly and has not recovered yet.
     pub leader_recovering: bool,
 }
 
 impl PartitionImage {
-    /// The log folder of one replica.
+    /// The log directory of one replica.
     pub fn directory_of(&self, broker: BrokerId) -> Option<DirectoryId> {
         let place = self.replicas.iter().position(|&replica| replica == broker)?;
         self.directories.get(place).copied()
     }
 
-    /// Whether a replica may lead and be in sync: its broker is active, and has the log folder with the replica. While
-    /// the folder was not told yet, any will do.
+    /// Whether a replica may lead and be in sync: its broker is active and has the replica's log directory. A directory
+    /// that has not been reported yet counts as online.
     pub fn is_online_on(&self, broker: &BrokerImage) -> bool {
         let directory = self.directory_of(broker.id).unwrap_or(DirectoryId::ZERO);
         let has_folder = directory.is_zero() || broker.log_dirs.contains(&directory);
@@ -121,8 +122,9 @@ impl PartitionImage {
         self.last_known_elr.iter().filter(|id| id.0 < 0).map(|id| BrokerId(!id.0))
     }
 
-    /// Stores both in `last_known_elr`. Former replicas are stored as `-1 - id`, which release 0.1.1 ignores. It would
-    /// take a plain id for the last leader, and elect it without permission.
+    /// Stores the last leader and the formerly in-sync replicas in `last_known_elr`. The latter are stored as
+    /// `-1 - id`, which release 0.1.1 ignores. It would mistake a plain id for the last leader, and elect it even with
+    /// unclean elections disabled.
     pub(crate) fn set_last_known(&mut self, leader: Option<BrokerId>, former: &[BrokerId]) {
         let former = former.iter().map(|id| BrokerId(!id.0));
         self.last_known_elr = leader.into_iter().chain(former).collect();

@@ -17,10 +17,10 @@ use crate::generated::command as message;
 use headwater_types::{BrokerId, PartitionIndex, TopicPartition, Uuid};
 use prost::Message as _;
 
-/// Bytes are no command or outcome of this version.
+/// The bytes are not a command or outcome that this version can read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WireError {
-    /// They are no message.
+    /// The bytes are not a valid Protobuf message.
     #[error("a command or its outcome cannot be read: {0}")]
     Malformed(#[from] prost::DecodeError),
     /// A field is missing or out of range. A newer version may have written it.
@@ -38,7 +38,7 @@ impl Command {
     ///
     /// # Errors
     ///
-    /// The bytes are no command of this version.
+    /// The bytes are not a command that this version can read.
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
         Self::read(message::Command::decode(bytes)?)
     }
@@ -53,7 +53,7 @@ pub fn encode_outcome(outcome: &Result<CommandReply, CommandError>) -> Vec<u8> {
 ///
 /// # Errors
 ///
-/// The bytes are no outcome of this version. What became of the command is then unknown.
+/// The bytes are not an outcome that this version can read. The command's result is then unknown.
 pub fn decode_outcome(bytes: &[u8]) -> Result<Result<CommandReply, CommandError>, WireError> {
     Result::read(message::Outcome::decode(bytes)?)
 }

@@ -1,4 +1,4 @@
-//! What became of commands.
+//! The outcomes of commands.
 
 use super::{Wire, WireError, message, narrow, read_all, required, write_all};
 use crate::command::{

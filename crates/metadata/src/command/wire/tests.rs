@@ -1,4 +1,4 @@
-//! Every command and every reply, there and back.
+//! Round trips of every command and every reply.
 
 use super::*;
 use crate::command::{
@@ -222,7 +222,7 @@ fn every_command_arrives_as_it_was() {
     for command in commands() {
         let bytes = command.encode();
         assert_eq!(Command::decode(&bytes).as_ref(), Ok(&command));
-        // A cut message is another command or none, but never a panic.
+        // A truncated message may decode as another command or fail, but must never panic.
         (0..bytes.len()).for_each(|end| drop(Command::decode(&bytes[..end])));
     }
 }

@@ -1,4 +1,4 @@
-//! Broker configs: groups of every kind and the topics behind them.
+//! Broker configs: all group types and their internal topics.
 
 use crate::config::spec::Check::*;
 

@@ -1,4 +1,4 @@
-//! Broker configs: folders, segments, retention, cleaning; defaults of topics.
+//! Broker configs: log directories, segments, retention, cleaning, and topic defaults.
 
 use crate::config::spec::Check::*;
 

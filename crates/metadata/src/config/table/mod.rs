@@ -1,4 +1,4 @@
-//! The one table of all configs, a file an area.
+//! The table of all configs, with one file per area.
 //!
 //! A row reads: type, name, default, check, importance, how it can change while running, how far
 //! Headwater honours it, and one line of doc. Everything else about configs is derived from here:
@@ -40,7 +40,7 @@ macro_rules! default_value {
     };
 }
 
-/// Whether a row carries the flag that is asked for.
+/// Whether a row has the given flag.
 macro_rules! flag {
     (internal, internal) => {
         true
@@ -124,7 +124,7 @@ fn by_name(areas: &[&'static [ConfigSpec]]) -> BTreeMap<&'static str, &'static C
 }
 
 impl ConfigTable {
-    /// The table; there is but one.
+    /// Returns the global table.
     pub fn get() -> &'static ConfigTable {
         &TABLE
     }

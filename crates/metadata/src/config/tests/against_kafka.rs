@@ -1,4 +1,4 @@
-//! The table holds what Kafka has: every name, with its type, default and update mode.
+//! Checks that the table has every Kafka config, with its type, default and update mode.
 
 use crate::config::{ConfigSpec, ConfigTable, DefaultValue, UpdateMode, reference_markdown};
 use std::collections::BTreeMap;

@@ -1,4 +1,4 @@
-//! Whatever somebody writes, it is either refused or in force as it was written.
+//! Property tests: any input is either rejected or takes effect as written.
 
 use super::{Broker, overrides};
 use crate::config::{
@@ -6,7 +6,7 @@ use crate::config::{
 };
 use proptest::prelude::*;
 
-/// Text with much of what matters to our formats.
+/// Random text with many of the tokens that our formats treat specially.
 fn text() -> impl Strategy<Value = String> {
     let piece = prop_oneof![
         Just("\\".to_owned()),
@@ -24,7 +24,7 @@ fn text() -> impl Strategy<Value = String> {
     proptest::collection::vec(piece, 0..20).prop_map(|pieces| pieces.concat())
 }
 
-/// A value that some config may well take.
+/// A plausible config value.
 fn value() -> impl Strategy<Value = String> {
     prop_oneof![
         any::<i64>().prop_map(|n| n.to_string()),
@@ -94,7 +94,7 @@ proptest! {
         prop_assert_eq!(shown.and_then(|config| config.value.clone()), Some(parsed.clone()));
         let changed = TopicConfig::resolve(broker.layers(), &own);
         let default = TopicConfig::resolve(broker.layers(), &Overrides::new());
-        // Only Connect reads these, from the description.
+        // Only Connect reads these, through DescribeConfigs.
         let is_for_connect = spec.name.starts_with("headwater.iceberg.");
         if is_for_connect || Some(parsed.as_str()) == spec.default_text() {
             prop_assert_eq!(changed, default);

@@ -1,4 +1,4 @@
-//! What DescribeConfigs shows; the shapes were read from Apache Kafka 4.3.1.
+//! The output of DescribeConfigs. The expected results come from Apache Kafka 4.3.1.
 
 use super::{Broker, overrides};
 use crate::config::{
@@ -6,7 +6,7 @@ use crate::config::{
     describe_cluster_default, describe_group, describe_topic,
 };
 
-/// `value|source|synonym source:name=value; ...`, as a person would compare it.
+/// Formats a config as `value|source|synonym source:name=value; ...` for easy comparison.
 fn line(all: &[DescribedConfig], name: &str) -> String {
     let config = all.iter().find(|config| config.name == name).unwrap_or_else(|| panic!("{name}"));
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "null".into());

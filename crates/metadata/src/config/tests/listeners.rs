@@ -1,5 +1,4 @@
-//! Listeners, good and bad; what is refused, Apache Kafka 4.3.1 refuses too (but for ports
-//! out of range).
+//! Valid and invalid listeners. Apache Kafka 4.3.1 rejects the same ones, except for ports out of range.
 
 use crate::config::{ServerConfig, ServerConfigError};
 

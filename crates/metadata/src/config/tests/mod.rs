@@ -23,7 +23,7 @@ fn server(pairs: &[(&str, &str)]) -> ServerConfig {
     builder.build().unwrap()
 }
 
-/// The three layers of a broker, to be borrowed from.
+/// Owns a broker's three config layers, so that `Layers` can borrow them.
 struct Broker {
     server: ServerConfig,
     cluster_default: Overrides,

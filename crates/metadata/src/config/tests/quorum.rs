@@ -1,9 +1,9 @@
-//! The controllers of a cluster, as Apache Kafka's files name them.
+//! Quorum settings as they appear in Apache Kafka's config files.
 
 use crate::config::{ServerConfig, VoterAddress};
 use headwater_types::BrokerId;
 
-/// What the file of one node in a cluster of three looks like.
+/// The config file of one node in a cluster of three.
 const MEMBER: &str = "\
 process.roles=broker,controller
 node.id=2
@@ -19,7 +19,7 @@ fn build(text: &str) -> Result<ServerConfig, String> {
     builder.build().map_err(|error| error.to_string())
 }
 
-/// The file above with further lines; the last of several wins.
+/// Builds `MEMBER` with additional lines, which override earlier ones.
 fn member(lines: &str) -> Result<ServerConfig, String> {
     build(&format!("{MEMBER}{lines}\n"))
 }
@@ -143,7 +143,7 @@ fn controllers_without_a_listener_for_them_are_a_doubt() {
     assert_eq!(doubts(&member(servers).unwrap()), [""; 0]);
 }
 
-/// One node starts with these, because it has nobody to fetch from.
+/// A single node accepts these values, because it does not replicate.
 #[test]
 fn waits_of_followers_must_fit_in_a_cluster() {
     let error = member("replica.lag.time.max.ms=400").unwrap_err();

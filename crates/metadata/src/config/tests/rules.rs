@@ -1,4 +1,4 @@
-//! Every row is a request that was put to Apache Kafka 4.3.1, with its answer.
+//! Every row is a request that was sent to Apache Kafka 4.3.1, with its response.
 
 use super::{overrides, server};
 use crate::command::CommandError;
@@ -16,7 +16,7 @@ fn ask(kind: ConfigResourceKind, name: &str, pairs: &[(&str, &str)]) -> Result<(
     TableRules::default().validate(&resource(kind, name), &overrides(pairs), &existing)
 }
 
-/// The code and text of a refusal; `None` where it is allowed.
+/// The error code and message, or `None` if the config is accepted.
 type Answer = Option<(ErrorCode, String)>;
 
 fn answer(kind: ConfigResourceKind, name: &str, pairs: &[(&str, &str)]) -> Answer {
@@ -438,7 +438,7 @@ fn a_groups_configs_keep_to_the_bounds_of_its_brokers() {
     let text = "consumer.heartbeat.interval.ms must be less than or equal to \
                 group.consumer.max.heartbeat.interval.ms";
     assert_eq!(ask("consumer.heartbeat.interval.ms", "7001"), Err(text.to_owned()));
-    // What the group leaves to its brokers counts as they have it.
+    // A config that the group does not override is checked with the broker's value.
     let text = "consumer.session.timeout.ms must be greater than consumer.heartbeat.interval.ms";
     let rules = TableRules::of(server(&[
         ("group.consumer.session.timeout.ms", "12000"),

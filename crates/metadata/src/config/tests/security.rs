@@ -1,4 +1,4 @@
-//! The settings of closed nodes: listeners, providers, the images' variables, the JAAS file and refusals.
+//! The settings of secured nodes: listeners, providers, container image variables, the JAAS file and rejected settings.
 
 use super::{Broker, overrides};
 use crate::config::{Layers, ServerConfig, TableRules, describe_broker};

@@ -1,4 +1,4 @@
-//! What a broker is started with: precedence, warnings, strictness, Kafka's own files.
+//! A broker's static config: precedence, warnings, strict mode, and Kafka's own config files.
 
 use crate::config::{Role, ServerConfig, ServerConfigBuilder, ServerConfigError, Warning};
 use headwater_types::BrokerId;
@@ -197,7 +197,7 @@ fn all_faults_are_found_at_once() {
     assert_eq!(empty.all().count(), 2, "{empty:?}");
 }
 
-/// As Apache Kafka 4.3.1 judged them, with its words for what it refused.
+/// The expected results and error messages come from Apache Kafka 4.3.1.
 #[test]
 fn demands_beyond_one_value_are_those_of_kafka() {
     for (text, expected) in [
@@ -257,7 +257,7 @@ fn demands_beyond_one_value_are_those_of_kafka() {
     }
 }
 
-/// Apache Kafka refuses these. One node does not use the settings, so they cannot keep it from starting.
+/// Apache Kafka rejects these. A single node does not use the settings, so they must not prevent its startup.
 #[test]
 fn demands_on_settings_without_effect_are_warnings() {
     for (text, expected) in [
@@ -522,7 +522,7 @@ fn sources_that_cannot_be_read_are_refused() {
     assert!(matches!(set, ServerConfigError::Source(_)), "{set}");
 }
 
-/// The doubts about a file under these variables, or all faults.
+/// The warnings about suspicious settings in a file with these variables, or all errors if it is invalid.
 fn said_about(file: &str, variables: &[(&str, &str)]) -> String {
     let variables = variables.iter().map(|&(name, value)| (name.to_owned(), value.to_owned()));
     let builder = ServerConfig::builder().properties("f", file).unwrap().environment(variables);

@@ -19,7 +19,8 @@ use headwater_security::acl::{Acl, AclFilter};
 use headwater_security::sasl::SCRAM_ITERATIONS;
 use headwater_types::{ErrorCode, Uuid};
 
-/// Comparisons of a filter with an ACL in one command. The controller sends no heartbeats meanwhile.
+/// The maximum number of filter-to-ACL comparisons in one command. The controller sends no heartbeats while it
+/// compares.
 const COMPARISONS_MAX: usize = 10_000_000;
 
 pub(super) fn decide(
@@ -79,7 +80,7 @@ pub(super) fn decide(
     }
 }
 
-/// The image gets the record in its stored form, so one that cannot be read back never reaches the log.
+/// Applies the record to the image in its stored form, so that an unreadable record never reaches the log.
 pub(super) fn emit(out: &mut Emitter, record: &Record) -> Result<(), CommandError> {
     features::require(out, record.level())?;
     out.emit(record.wrap())
@@ -133,7 +134,7 @@ fn create_acl(image: &Image, acl: &Acl) -> ItemResult<Option<Record>> {
     Ok(Some(Record::Acl(acl.clone())))
 }
 
-/// As in Kafka, each filter lists all that it matches, also where an earlier filter has matched the same.
+/// As in Kafka, each filter lists all ACLs that it matches, even those that an earlier filter has matched.
 fn delete_acls(out: &mut Emitter, filters: &[AclFilter]) -> Result<Reply, CommandError> {
     check_item_count(filters.len())?;
     let before = out.image().acls().clone();

@@ -5,7 +5,7 @@ use crate::command::{CommandError, ItemResult};
 use crate::extension::{QuotaChange, QuotaEntity, QuotaKey, Record, Reply};
 use crate::limits::SECURITY_ENTRIES_MAX;
 
-/// Kafka takes a number for a whole one if its fraction is at most this.
+/// Kafka treats a number as an integer if its fractional part is at most this.
 const FRACTION_MAX: f64 = 1e-6;
 
 pub(super) fn alter(out: &mut Emitter, changes: &[QuotaChange]) -> Result<Reply, CommandError> {

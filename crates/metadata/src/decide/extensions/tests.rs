@@ -1,4 +1,4 @@
-//! Each command of these tests crosses the wire, and each image goes through a snapshot.
+//! These tests encode and decode each command, and round-trip each image through a snapshot.
 
 use super::*;
 use crate::command::{

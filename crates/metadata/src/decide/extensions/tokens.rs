@@ -21,7 +21,7 @@ pub(super) fn create(out: &mut Emitter, token: DelegationToken) -> Result<Reply,
     Ok(Reply::Token(token))
 }
 
-/// Leaves room for one more record.
+/// Removes expired tokens, and leaves room for one more record in the command.
 pub(super) fn remove_expired(out: &mut Emitter, now_ms: i64) -> Result<(), CommandError> {
     let image = out.image().clone();
     let expired = image.delegation_tokens().filter(|token| token.expiry_ms < now_ms);
@@ -30,7 +30,7 @@ pub(super) fn remove_expired(out: &mut Emitter, now_ms: i64) -> Result<(), Comma
         .try_for_each(|token| emit(out, &Record::RemoveToken(token.id.clone())))
 }
 
-/// A new end for a token. Renewal and expiry check the same things, each in Kafka's order.
+/// A change of a token's expiry time. Renewal and expiry make the same checks, each in Kafka's order.
 pub(super) struct Change {
     pub id: String,
     pub by: String,

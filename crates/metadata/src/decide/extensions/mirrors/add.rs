@@ -1,4 +1,4 @@
-//! Creates, widens, takes over and replaces the topics of a mirror.
+//! Creates, takes over and replaces the topics of a mirror, and adds partitions to them.
 
 use super::{epoch_above, invalid, put_topic, raise_epochs};
 use crate::command::{CommandError, ItemResult, MorePartitions};
@@ -114,7 +114,7 @@ pub(in crate::decide) fn create_topic(
     for partition in &mut planned.partitions {
         partition.leader_epoch = partition.leader_epoch.max(source.epoch);
     }
-    // A broker that has missed a deletion may still hold files under that id.
+    // Do not reuse a deleted topic's id, because a broker that missed the deletion may still hold its files.
     let wished = source.source_id;
     let is_free = !wished.is_zero() && image.topic(wished).is_none() && !image.was_deleted(wished);
     let id = if is_free { wished } else { context.topic_id(&image) };

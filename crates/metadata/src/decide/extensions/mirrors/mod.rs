@@ -69,7 +69,7 @@ pub(super) fn decide(
     Ok(Reply::Items(Vec::new()))
 }
 
-/// Refuses a change that only the source of a topic may make.
+/// Rejects a change to a read-only mirrored topic. Only the source cluster may make it.
 pub(in crate::decide) fn check_not_mirrored(image: &Image, topic: &str) -> ItemResult<()> {
     let Some(entry) = image.mirror_topic(topic).filter(|entry| entry.is_read_only()) else {
         return Ok(());
@@ -93,7 +93,7 @@ fn put_topic(out: &mut Emitter, topic: MirrorTopic) -> Result<(), CommandError> 
     emit(out, &bounded(Record::MirrorTopic(topic))?)
 }
 
-/// A topic of this mirror that has not stopped. A late command may name any other.
+/// Returns the topic if it belongs to this mirror and has not stopped. A late command may refer to any other topic.
 fn read_only(image: &Image, mirror: &Mirror, id: TopicId) -> Option<MirrorTopic> {
     image
         .mirror_topic_by_id(id)

@@ -1,4 +1,4 @@
-//! Each change of these tests crosses the wire, and each image goes through a snapshot.
+//! These tests encode and decode each change, and round-trip each image through a snapshot.
 
 use super::*;
 use crate::command::{

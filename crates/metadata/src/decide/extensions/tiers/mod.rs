@@ -16,7 +16,7 @@ use crate::version;
 use headwater_types::{ErrorCode, PartitionIndex, TopicId, Uuid};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The records of deleting a tiered topic.
+/// The number of records needed to delete a tiered topic.
 const RECORDS_OF_DELETION: usize = 3;
 
 pub(super) fn decide(
@@ -45,7 +45,7 @@ pub(super) fn decide(
             if !is_restored(out.image(), &name, tier_id)? {
                 let mut configs: Vec<_> =
                     configs.into_iter().map(|(name, value)| (name, Some(value))).collect();
-                // The last value of a name counts.
+                // Add this last, because the last value for a name wins.
                 configs.push((REMOTE_STORAGE_ENABLE.to_owned(), Some("true".to_owned())));
                 let assignments = Vec::new();
                 let topic = NewTopic { name, partitions, replication_factor, assignments, configs };
@@ -79,7 +79,7 @@ pub(in crate::decide) fn follow_configs(
     put(out, TierTopic { topic_id: topic.id, tier_id, uploaded: BTreeSet::new() })
 }
 
-/// Ends the tiering of a topic, and has its data in the store deleted. It leaves room for one more record.
+/// Ends the tiering of a topic, and schedules the deletion of its remote data. It leaves room for one more record.
 pub(in crate::decide) fn delete_data(out: &mut Emitter, topic: &TopicImage) -> ItemResult<()> {
     let Some(tier_id) = out.image().tier_topic(topic.id).map(|tier| tier.tier_id) else {
         return Ok(());

@@ -1,4 +1,4 @@
-//! Each command of these tests crosses the wire, and each image goes through a snapshot.
+//! These tests encode and decode each command, and round-trip each image through a snapshot.
 
 use super::*;
 use crate::command::{
@@ -13,7 +13,7 @@ use headwater_types::{BrokerId, LeaderEpoch, TopicPartition};
 
 const STORED: Uuid = Uuid([7; 16]);
 
-/// One broker that supports the levels up to this one.
+/// A cluster with one broker that supports the levels up to `max_level`.
 fn cluster(max_level: i16) -> World {
     let mut world = World::default();
     let features = vec![(version::FEATURE.into(), version::FIRST)];
