@@ -1,4 +1,4 @@
-//! The crate `raft` speaks slog; this carries what it says to `tracing`.
+//! Forwards the slog output of the crate `raft` to `tracing`.
 
 use slog::{Drain, Level, Logger, Never, OwnedKVList, Record};
 
@@ -15,7 +15,7 @@ impl Drain for Bridge {
 
     fn log(&self, record: &Record<'_>, _: &OwnedKVList) -> Result<(), Never> {
         let message = record.msg();
-        // Raft's "info" is what it does at every election step; ours is for changes of role.
+        // Map Raft's "info" to debug, because it logs every election step. We reserve "info" for role changes.
         match record.level() {
             Level::Critical | Level::Error => tracing::error!(target: "raft", "{message}"),
             Level::Warning => tracing::warn!(target: "raft", "{message}"),

@@ -25,20 +25,20 @@ pub const EPOCH_JUMP: i32 = headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 /// How far producer ids jump.
 pub const PRODUCER_ID_JUMP: i64 = 1_000_000_000_000;
 
-/// A quorum cannot be recovered from a folder.
+/// The reason why a quorum cannot be recovered from a metadata directory.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoveryError {
-    /// The folder has no metadata of a quorum.
+    /// The directory holds no quorum metadata.
     #[error("{} holds no metadata of a quorum", .0.display())]
     NoQuorum(PathBuf),
-    /// The metadata folder is not the one with which the node is a member.
+    /// The node is not a quorum member with this metadata directory.
     #[error("this metadata directory does not belong to node {0}")]
     OtherNode(BrokerId),
     /// A counter is too close to the end of its range.
     #[error("an epoch or a producer id is too large to jump ahead")]
     Exhausted,
-    /// The folder's record cannot be used.
+    /// The metadata directory's record cannot be used.
     #[error(transparent)]
     Record(#[from] RecordError),
     /// The log or a snapshot cannot be used.
@@ -66,10 +66,11 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Reads the metadata folder within a log folder. The folder of a single node has no id yet, and gets `new_folder`.
+    /// Reads the metadata directory within a log directory. A single node's directory has no id yet, and gets
+    /// `new_folder`.
     ///
     /// # Errors
-    /// The folder belongs to no quorum or to another node, is damaged, or is newer than this program.
+    /// The metadata directory belongs to no quorum or to another node, is damaged, or is newer than this program.
     pub fn open(
         disk: Arc<dyn Disk>,
         log_folder: &Path,
@@ -87,7 +88,7 @@ impl Recovery {
             }
             _ => return Err(RecoveryError::NoQuorum(path)),
         };
-        // The opening gives up the entries that stay lost.
+        // Salvage the readable entries. Opening the storage then discards those that remain lost.
         salvage(&*disk, log_folder)?;
         let Opened { storage, restored, .. } =
             Storage::open(Arc::clone(&disk), log_folder, now_ms)?;
@@ -150,7 +151,7 @@ impl Recovery {
     pub fn carry_out(self, now_ms: i64) -> Result<(), RecoveryError> {
         let Self { disk, mut storage, node, folder, cluster_id, image, term, last_index, .. } =
             self;
-        // The counters also pass those of an earlier survivor that this node has met.
+        // The counters must also jump past those of any earlier recovered quorum that this node has met.
         let rival = rival_term(&*disk, storage.folder()).map_err(StorageError::from)?;
         let step = u64::from(EPOCH_JUMP.unsigned_abs());
         let jumps = 1 + (rival / step).saturating_sub(term / step);
@@ -168,7 +169,7 @@ impl Recovery {
                 jumped.apply(&record).map_err(|error| CoreError::Apply { index, error })?;
             }
         }
-        // The record goes first, because the new log must never be sent under the old name.
+        // Write the record first, because the new log must never be sent under the old quorum name.
         let set = VoterSet {
             cluster_id: cluster_id.clone(),
             voters: vec![Voter { node, folder }],
@@ -176,7 +177,7 @@ impl Recovery {
         };
         FolderRecord { folder, cluster_id, stage: Stage::Committed(set) }
             .save(&*disk, storage.folder())?;
-        // The next start finds a snapshot beyond the end of the log, and begins the log behind it.
+        // The next start finds a snapshot beyond the log end, and restarts the log after it.
         let mark =
             SnapshotMark { index, term, voters: vec![raft_id_of(node)], learners: Vec::new() };
         storage.prepare_snapshot(mark, Arc::new(jumped.finish(image.position())), now_ms)?.run()?;
@@ -184,7 +185,7 @@ impl Recovery {
     }
 }
 
-/// A record of a snapshot with its counters ahead. `None` if one would overflow.
+/// Advances the counters in a snapshot record. Returns `None` if one would overflow.
 fn jump_ahead(mut kind: Kind) -> Option<Kind> {
     match &mut kind {
         Kind::Partition(partition) => {

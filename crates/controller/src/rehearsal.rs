@@ -1,4 +1,4 @@
-//! Opens a member's metadata folder as a start would, without the other members.
+//! A dry run of startup: opens a member's metadata directory without contacting the other members.
 
 use crate::core::{Committed, QuorumStatus};
 use crate::driver::{ControllerOptions, Driver, OpenError, Surroundings};
@@ -17,14 +17,15 @@ pub struct LastKnown {
     pub image: Arc<Image>,
     /// The voters and observers.
     pub quorum: QuorumStatus,
-    /// Whether this folder is one of the voters.
+    /// Whether this metadata directory is one of the voters.
     pub is_voter: bool,
 }
 
-/// Opens the metadata folder. This writes, so `options` should name a copy. `None` if the folder has joined no quorum.
+/// Opens the metadata directory. This writes to it, so `options` should point at a copy. Returns `None` if it has
+/// joined no quorum.
 ///
 /// # Errors
-/// A start would refuse the folder.
+/// Startup would reject the metadata directory.
 pub fn rehearse(mut options: ControllerOptions) -> Result<Option<LastKnown>, RehearsalError> {
     let new = (Uuid::from_random(Nobody.random_id()), options.initialize.cluster_id.clone());
     let (_, record) =
@@ -43,7 +44,7 @@ pub fn rehearse(mut options: ControllerOptions) -> Result<Option<LastKnown>, Reh
     Ok(Some(LastKnown { image: Arc::clone(driver.image()), quorum, is_voter }))
 }
 
-/// Why a start would refuse a metadata folder.
+/// The reason why startup would reject a metadata directory.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RehearsalError {
@@ -55,7 +56,7 @@ pub enum RehearsalError {
     Open(#[from] OpenError),
 }
 
-/// Drops all that the driver asks for.
+/// Surroundings that ignore all of the driver's effects.
 struct Nobody;
 
 impl Surroundings for Nobody {

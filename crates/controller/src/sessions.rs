@@ -1,31 +1,31 @@
-//! Which brokers live, as the active controller sees it.
+//! Broker liveness, as the active controller sees it.
 //!
-//! A broker keeps its session by heartbeats. Time comes in as ticks. The sessions are kept in memory only: a
-//! new active controller gives each broker a fresh one. The exception is the node that led the quorum before, because
-//! every voter knows how long that one has been silent.
+//! A broker keeps its session alive with heartbeats. Time is measured in ticks. Sessions exist only in memory, so a new
+//! active controller gives each broker a fresh one. The exception is the quorum's previous leader, because every voter
+//! knows how long it has been silent.
 //!
-//! A killed process is noticed earlier than by its session: its system refuses connections to its port at
-//! once. Each node remembers that of the others, because the next active controller needs it if the killed
-//! one was active.
+//! A killed process is detected before its session expires, because its OS immediately refuses connections to its port.
+//! Every node tracks this for the others, because the next active controller needs it if the killed node was the active
+//! one.
 
 use headwater_metadata::command::CommandError;
 use headwater_metadata::image::Image;
 use headwater_types::{BrokerId, EndOffset, ErrorCode};
 use std::collections::BTreeMap;
 
-/// Ticks of silence after which a node whose port refuses connections counts as dead. A living node is heard
-/// more often, because it answers Raft's heartbeats.
+/// Ticks of silence after which a node whose port refuses connections counts as dead. A live node is heard more often,
+/// because it responds to Raft's heartbeats.
 const REFUSED_TICKS: u32 = 3;
 
-/// Ticks after which a refused connection says nothing any more. While a port refuses connections, another attempt
-/// is refused every few ticks.
+/// Ticks after which a refused connection is forgotten. While a port stays closed, a new attempt is refused every few
+/// ticks.
 const REFUSAL_TICKS: u32 = 20;
 
-/// Ticks after which a new active controller has heard of every node that lives. The others answer Raft's
-/// heartbeats; a broken connection needs half a second to come back.
+/// Ticks within which a new active controller hears from every live node. The nodes respond to Raft's heartbeats, and a
+/// broken connection needs half a second to reconnect.
 const ROLL_CALL_TICKS: u32 = 10;
 
-/// A broker says that it lives.
+/// A broker's heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Heartbeat {
     /// The broker.
@@ -36,19 +36,19 @@ pub struct Heartbeat {
     pub applied: EndOffset,
 }
 
-/// What the active controller answers to a heartbeat.
+/// The active controller's response to a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SessionState {
     /// The broker may lead partitions.
     Active,
-    /// The broker is fenced. It becomes active by one of its next heartbeats.
+    /// The broker is fenced. One of its next heartbeats unfences it.
     Fenced,
 }
 
 /// Why a broker is to be fenced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Death {
-    /// Its session has ended.
+    /// Its session has expired.
     Silent,
     /// Its process is gone.
     Refused,
@@ -56,22 +56,21 @@ pub(crate) enum Death {
     Hangs,
 }
 
-/// The brokers that count as active, although the active controller has heard nothing of them since it became
-/// active.
+/// The brokers that are active in the metadata, but that this controller has not heard from since it became active.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Unheard {
-    /// They may still be on their way.
+    /// It is too early to tell, because their messages may still arrive.
     TooEarly,
     /// They are dead or cut off.
     Gone(Vec<BrokerId>),
 }
 
-/// What follows from a heartbeat.
+/// The result of a heartbeat.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// Nothing: this is the broker's state.
+    /// The broker stays in this state.
     Stays(SessionState),
-    /// The broker knows that it was fenced, and may be active again.
+    /// The broker has applied the metadata that fenced it, and may be unfenced.
     Returns,
 }
 
@@ -83,7 +82,8 @@ pub(crate) struct Sessions {
     brokers: BTreeMap<BrokerId, Session>,
     /// The processes of the other voters.
     nodes: BTreeMap<BrokerId, Process>,
-    /// The last other node that led the quorum. It sent Raft's heartbeats, so its silence counts.
+    /// The last other node that led the quorum. It sent Raft heartbeats to this node, so its silence counts towards its
+    /// session timeout.
     last_leader: Option<BrokerId>,
     /// Ticks since this node became the active controller; 0 while it is not.
     active_ticks: u32,
@@ -94,8 +94,8 @@ struct Session {
     epoch: i64,
     /// Ticks since the last heartbeat.
     silent_ticks: u32,
-    /// While the broker is fenced: the metadata that it must apply before it is active again. So it knows
-    /// what was decided without it.
+    /// For a fenced broker: the metadata offset that it must reach before it is unfenced, so that it knows the
+    /// decisions made in its absence.
     must_apply: Option<EndOffset>,
 }
 
@@ -110,7 +110,7 @@ struct Process {
 impl Process {
     fn tick(&mut self) {
         self.silent_ticks = self.silent_ticks.saturating_add(1);
-        // A process that has started again may have nothing to say to this node.
+        // Let the refusal expire, because a restarted process may never send anything to this node.
         self.refused_ticks =
             self.refused_ticks.map(|ticks| ticks + 1).filter(|&ticks| ticks < REFUSAL_TICKS);
     }
@@ -121,7 +121,7 @@ impl Process {
 }
 
 impl Sessions {
-    /// A broker without heartbeats for so many ticks is fenced.
+    /// A broker is fenced after `timeout_ticks` without a heartbeat.
     pub(crate) fn new(timeout_ticks: u32) -> Self {
         let (brokers, nodes) = (BTreeMap::new(), BTreeMap::new());
         Self { timeout_ticks, brokers, nodes, last_leader: None, active_ticks: 0 }
@@ -142,8 +142,8 @@ impl Sessions {
         self.nodes.entry(node).or_default().refused_ticks = Some(0);
     }
 
-    /// A tick has passed. `image` is the committed metadata if this node is the active controller. Gives the
-    /// brokers that must be fenced; they are given again until the metadata says that they are.
+    /// Advances by one tick. `image` is the committed metadata if this node is the active controller. Returns the
+    /// brokers to fence, and keeps returning them until the metadata shows them as fenced.
     pub(crate) fn tick(&mut self, image: Option<&Image>) -> Vec<(BrokerId, Death)> {
         self.nodes.values_mut().for_each(Process::tick);
         let Some(image) = image else {
@@ -155,7 +155,7 @@ impl Sessions {
         self.brokers.retain(|&id, session| {
             image.broker(id).is_some_and(|known| known.epoch == session.epoch)
         });
-        // This node may be the one that was away, so the last leader gets the roll call to answer.
+        // This node may have been the isolated one, so the last leader gets `ROLL_CALL_TICKS` to respond.
         let has_session_ended = |node: &Process| {
             self.active_ticks >= ROLL_CALL_TICKS && node.silent_ticks > self.timeout_ticks
         };
@@ -177,8 +177,8 @@ impl Sessions {
         dead
     }
 
-    /// Looks for brokers that died before this node became the active controller. `image` is the committed
-    /// metadata. `living` are brokers that need not be heard.
+    /// Finds the brokers that died before this node became the active controller. `image` is the committed metadata.
+    /// The brokers in `living` are known to be alive.
     pub(crate) fn unheard(&self, image: &Image, living: &[BrokerId]) -> Unheard {
         let was_heard = |id: &BrokerId| {
             self.nodes.get(id).is_some_and(|node| node.silent_ticks < self.active_ticks)
@@ -193,7 +193,7 @@ impl Sessions {
         }
     }
 
-    /// The active controller has got a heartbeat. `image` is the committed metadata.
+    /// Handles a heartbeat on the active controller. `image` is the committed metadata.
     ///
     /// # Errors
     /// The broker is not registered, or another incarnation of it has registered since.
@@ -339,7 +339,7 @@ mod tests {
     fn a_refusal_from_before_a_restart_is_forgotten() {
         let (mut sessions, image) = (Sessions::new(TIMEOUT), image(7, &[(1, 1, false)]));
         sessions.refused(BrokerId(1));
-        // It has started again, and speaks to the active controller alone. That is another node.
+        // The broker has restarted, and talks only to the active controller, which is another node.
         (0..REFUSAL_TICKS).for_each(|_| drop(sessions.tick(None)));
         assert_eq!(ticks(&mut sessions, TIMEOUT, &image), []);
     }
@@ -384,7 +384,7 @@ mod tests {
         assert_eq!(code(stale), ErrorCode::StaleBrokerEpoch);
         let unknown = sessions.heartbeat(&heartbeat(2, 5, 7), &image);
         assert_eq!(code(unknown), ErrorCode::BrokerIdNotRegistered);
-        // The old process does not keep the new one's session.
+        // The old process's heartbeats do not keep the new one's session alive.
         ticks(&mut sessions, TIMEOUT, &image);
         assert!(sessions.heartbeat(&heartbeat(1, 4, 7), &image).is_err());
         assert_eq!(sessions.tick(Some(&image)).len(), 1);

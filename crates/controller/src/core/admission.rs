@@ -1,7 +1,8 @@
-//! The leader's answer to a node that introduces itself.
+//! How the leader handles a node that introduces itself to the quorum.
 //!
-//! A node id belongs to one metadata folder at a time. Another folder replaces that one only when its process is
-//! silent. The new folder has not cast the votes of the old one, so it has another Raft id and begins as an observer.
+//! A node id belongs to one metadata directory at a time. A new directory replaces the old one only once the old
+//! process is silent. The new directory does not know the old one's votes, so it has another Raft id and begins as an
+//! observer.
 
 use super::timeouts::HEARTBEAT_TICKS;
 use super::{Core, Environment, MEMBERS_MAX, not_controller};
@@ -22,7 +23,7 @@ pub enum Refusal {
     /// The node should ask again.
     #[error("{0}")]
     Wait(String),
-    /// Another process with the same node id answers. The node gives up if that lasts.
+    /// Another running process has the same node id. The node gives up if this persists.
     #[error("{0}")]
     InUse(String),
     /// The node cannot be a member with its settings or its version.
@@ -31,8 +32,8 @@ pub enum Refusal {
 }
 
 impl<T> Core<T> {
-    /// Confirms that the metadata describes a node as it describes itself. Otherwise proposes the next step towards
-    /// that. `hears_leader` says whether this leader's messages reach the process that asks.
+    /// Succeeds if the metadata matches the node's own description. Otherwise proposes the next change towards it.
+    /// `hears_leader` says whether this leader's messages reach the requesting process.
     pub(crate) fn admit(&mut self, asked: &MemberImage, hears_leader: bool) -> Result<(), Refusal> {
         let holder = self.member_of(asked.node);
         let is_member = holder == Some(asked.raft_id);

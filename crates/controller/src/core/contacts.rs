@@ -6,7 +6,7 @@
 use super::DiskHealth;
 use std::collections::BTreeMap;
 
-/// The leader's notes of one term. Times are ticks since the term began.
+/// The leader's contact times for one term, in ticks since the term began.
 #[derive(Debug, Default)]
 pub(super) struct Contacts {
     term: u64,
@@ -20,14 +20,15 @@ struct Contact {
     since: usize,
     heard: Option<usize>,
     caught_up: Option<usize>,
-    /// From its last answer to a heartbeat.
+    /// The disk health from its last heartbeat response.
     disk: Option<DiskHealth>,
-    /// A commit index and its time. Under constant load a member may never hold the newest entry.
+    /// The commit index that the member must reach next, and the time of that index. Under constant load, a member may
+    /// never have the newest entry.
     goal: (u64, usize),
 }
 
 impl Contacts {
-    /// Keeps notes on exactly these members, and drops the notes of an earlier term.
+    /// Tracks exactly these members, and drops the data of an earlier term.
     pub(super) fn track(&mut self, term: u64, members: impl Iterator<Item = u64>, committed: u64) {
         if term != self.term {
             *self = Self { term, ..Self::default() };
@@ -43,7 +44,7 @@ impl Contacts {
         self.members = members.map(|id| (id, known.remove(&id).unwrap_or_else(new))).collect();
     }
 
-    /// The term of the notes.
+    /// The tracked term.
     pub(super) fn term(&self) -> u64 {
         self.term
     }
@@ -62,7 +63,7 @@ impl Contacts {
         self.now += 1;
     }
 
-    /// A member has answered, and has the log up to `matched`.
+    /// Records a response from a member whose log matches up to `matched`.
     pub(super) fn heard(
         &mut self,
         member: u64,
@@ -85,7 +86,7 @@ impl Contacts {
         Some(self.now - self.members.get(&member)?.heard?)
     }
 
-    /// Ticks since a member last had all committed entries, if it had.
+    /// Ticks since a member last had all committed entries; `None` if it has not caught up yet.
     pub(super) fn since_caught_up(&self, member: u64) -> Option<usize> {
         Some(self.now - self.members.get(&member)?.caught_up?)
     }

@@ -1,8 +1,7 @@
 //! Snapshots that this leader has offered to members which lack too much of its log.
 //!
-//! Raft sends such a member nothing more until it hears what became of the snapshot. The member may
-//! have stopped, or the offer may be lost. So the leader offers it again when the member has not
-//! fetched anything for a while.
+//! Raft sends such a member nothing more until it learns the result of the snapshot transfer. The member may have
+//! stopped, or the offer may be lost. So the leader repeats the offer if the member has fetched nothing for a while.
 
 use std::collections::BTreeMap;
 
@@ -12,12 +11,12 @@ const SILENT_TICKS_MAX: usize = 30;
 /// Offers that members have not answered yet.
 #[derive(Debug, Default)]
 pub(super) struct Copies {
-    /// Ticks since a member has last asked for a piece.
+    /// Ticks since each member last requested a snapshot chunk.
     silent: BTreeMap<u64, usize>,
 }
 
 impl Copies {
-    /// A member was offered a snapshot, or has asked for a piece of it.
+    /// Records that a member was offered a snapshot, or requested a chunk of it.
     pub(super) fn note(&mut self, member: u64) {
         self.silent.insert(member, 0);
     }
@@ -27,7 +26,7 @@ impl Copies {
         self.silent.retain(|&member, _| still_waits(member));
     }
 
-    /// A tick has passed. Gives the members whose offer counts as lost.
+    /// Advances by one tick. Returns the members whose offer counts as lost.
     pub(super) fn tick(&mut self) -> Vec<u64> {
         let mut lost = Vec::new();
         self.silent.retain(|&member, silent| {

@@ -1,12 +1,12 @@
-//! Tells a disk that hangs from one that is busy, by looking at its open operations again and again.
+//! Distinguishes a hanging disk from a busy one by periodically checking its in-flight operations.
 //!
-//! Time is counted in looks, so a process that was frozen does not blame its disk.
+//! Time is measured in checks, so a process that was frozen does not blame its disk.
 
 use bytes::Bytes;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Looks from the end of one probe until the next one is seen open, at most.
+/// The maximum number of checks from the end of one probe until the next one is seen in flight.
 const GAP_LOOKS: u32 = 4;
 
 const _: () = assert!(
@@ -14,24 +14,24 @@ const _: () = assert!(
         < DiskWatch::LOOK_EVERY.as_millis() * (GAP_LOOKS as u128 - 1)
 );
 
-/// An ordinary sync may take so many times as long as a probe, because it may write much.
+/// An ordinary sync may take this many times as long as a probe, because it may write a lot.
 const SYNC_ALLOWANCE: u32 = 2;
 
-/// A disk outruns another one if it is so many times as fast. Disks that have stopped together differ by less.
+/// A disk counts as faster than another if it is this many times as fast. Disks that stalled together differ by less.
 const OUTRUN_FACTOR: u32 = 3;
 
-/// Judges the disks of one node. The caller probes each folder with a small write and a sync, and calls
+/// Monitors the disks of one node. The caller probes each directory with a small write and a sync, and calls
 /// [`DiskWatch::look`] from a thread that never waits for a disk.
 #[derive(Debug)]
 pub struct DiskWatch {
     limit_looks: u32,
     probe: Age,
     sync: Age,
-    /// The wait at each of the last looks. They reach so far back that a disk which stays slow never seems fast.
+    /// The wait seen at each recent check. The window is long enough that a persistently slow disk never seems fast.
     waits: VecDeque<u32>,
 }
 
-/// An open operation's number, and the looks since it was first seen.
+/// An in-flight operation's number, and the number of checks since it was first seen.
 #[derive(Debug, Default)]
 struct Age(Option<u64>, u32);
 
@@ -44,20 +44,21 @@ impl Age {
 }
 
 impl DiskWatch {
-    /// The time between two looks. Nodes compare their counts of looks, so all releases must agree on it.
+    /// The interval between checks. Nodes compare their counts of checks, so all releases must use the same value.
     pub const LOOK_EVERY: Duration = Duration::from_millis(500);
 
     /// The pause between two probes.
     pub const PROBE_EVERY: Duration = Duration::from_secs(1);
 
-    /// A disk hangs once a probe has been open for `limit`, or another sync for twice as long.
+    /// A disk counts as hanging once a probe has been in flight for `limit`, or another sync for twice as long.
     pub fn new(limit: Duration) -> Self {
         let looks = limit.as_millis().div_ceil(Self::LOOK_EVERY.as_millis());
         let limit_looks = u16::try_from(looks).unwrap_or(u16::MAX).max(1).into();
         Self { limit_looks, probe: Age::default(), sync: Age::default(), waits: VecDeque::new() }
     }
 
-    /// Takes the number of the open probe and that of the oldest open sync. A number is never used twice.
+    /// Runs one check, given the numbers of the in-flight probe and of the oldest in-flight sync. A number is never
+    /// reused.
     pub fn look(&mut self, probe: Option<u64>, sync: Option<u64>) -> DiskHealth {
         let wait = self.probe.look(probe).max(self.sync.look(sync) / SYNC_ALLOWANCE);
         self.waits.push_front(wait);
@@ -72,7 +73,7 @@ impl DiskWatch {
     }
 }
 
-/// The verdict of a [`DiskWatch`]. The default is a disk that answers at once.
+/// The result of a [`DiskWatch`] check. The default is a disk that responds immediately.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct DiskHealth {
     phase: Phase,
@@ -80,7 +81,7 @@ pub struct DiskHealth {
     worst_looks: u32,
 }
 
-/// The numbers travel between nodes.
+/// The numeric values are part of the wire format.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
     #[default]
@@ -105,7 +106,7 @@ impl DiskHealth {
         self.works() && self.worst_looks.saturating_mul(OUTRUN_FACTOR) <= other.worst_looks
     }
 
-    /// The context of an answer to a Raft heartbeat: the phase, then the wait. Later releases may append to it.
+    /// Encodes the context of a Raft heartbeat response: the phase, then the wait. Later releases may append to it.
     pub(super) fn encode(self) -> Bytes {
         if self == Self::default() {
             return Bytes::new();
@@ -113,7 +114,7 @@ impl DiskHealth {
         [self.phase as u8].into_iter().chain(self.worst_looks.to_be_bytes()).collect()
     }
 
-    /// Reads such a context. Release 0.1.0 sends an empty one.
+    /// Decodes the context of a heartbeat response. Release 0.1.0 sends an empty one.
     pub(super) fn decode(context: &[u8]) -> Self {
         let Some(&[code, wait @ ..]) = context.first_chunk::<5>() else { return Self::default() };
         let phase = [Phase::Recovers, Phase::Hangs].into_iter().find(|one| *one as u8 == code);

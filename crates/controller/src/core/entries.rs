@@ -1,7 +1,7 @@
-//! What Raft may read: the entries since the older snapshot, in memory.
+//! Raft's in-memory log: the entries since the older snapshot.
 //!
-//! Snapshots keep the log short, so all of it fits; the disk is read at start alone. This is the
-//! crate's `Storage`, and never fails for what Raft may ask.
+//! Snapshots keep the log short enough to fit in memory, so the disk is read only at startup. This implements the
+//! `raft` crate's `Storage`, and never fails for a valid request from Raft.
 
 use super::entry::{HardState, LogEntry, SnapshotMark};
 use raft::eraftpb::{ConfState, Entry, Snapshot};
@@ -9,17 +9,17 @@ use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Entries `first ..= last` without gaps, and what came just before them.
+/// The entries `first ..= last` without gaps, and the position just before them.
 #[derive(Debug)]
 pub(crate) struct Entries {
-    /// The entry before the first one.
+    /// The index and term of the entry before the first one.
     base: (u64, u64),
     entries: VecDeque<Entry>,
     hard_state: HardState,
     conf_state: ConfState,
     snapshot: SnapshotMark,
-    /// A member needs a snapshot, and the one that is there does not help it. Raft asks through a
-    /// shared reference, hence the atomic.
+    /// A member needs a snapshot, and cannot use the current one. It is atomic because Raft requests snapshots through
+    /// a shared reference.
     snapshot_wanted: AtomicBool,
 }
 
@@ -44,7 +44,7 @@ impl Entries {
         self.entries.back().map_or(self.base, |entry| (entry.index, entry.term))
     }
 
-    /// Takes entries in; they replace what is there from their first index on.
+    /// Appends entries, replacing any existing ones from their first index on.
     pub(crate) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
         let keep = first.index.saturating_sub(self.base.0).saturating_sub(1);
@@ -56,17 +56,17 @@ impl Entries {
         self.hard_state = state;
     }
 
-    /// The voters have changed.
+    /// Stores the new quorum membership.
     pub(crate) fn set_members(&mut self, members: ConfState) {
         self.conf_state = members;
     }
 
-    /// The image of this snapshot is what a follower too far behind will get.
+    /// Sets the snapshot that is offered to a follower that is too far behind.
     pub(crate) fn set_snapshot(&mut self, mark: SnapshotMark) {
         self.snapshot = mark;
     }
 
-    /// Whether a member needs a snapshot that is not there.
+    /// Whether a member needs a new snapshot.
     pub(crate) fn is_snapshot_wanted(&self) -> bool {
         self.snapshot_wanted.load(Ordering::Relaxed)
     }
@@ -76,15 +76,15 @@ impl Entries {
         self.snapshot_wanted = AtomicBool::new(false);
     }
 
-    /// Whether a member can go on from the snapshot: the snapshot names the member, and the entries
-    /// behind it are still here.
+    /// Whether a member can continue from the snapshot: the snapshot lists the member, and the entries after it are
+    /// still in memory.
     fn snapshot_helps(&self, member: u64) -> bool {
         let mark = &self.snapshot;
         let is_named = mark.voters.contains(&member) || mark.learners.contains(&member);
         mark.index > 0 && mark.index >= self.base.0 && is_named
     }
 
-    /// Starts anew behind a snapshot that was installed.
+    /// Resets the log to start after an installed snapshot.
     pub(crate) fn reset_to(&mut self, mark: SnapshotMark) {
         self.base = (mark.index, mark.term);
         self.conf_state = mark.conf_state();

@@ -1,4 +1,4 @@
-//! The words of the Raft log: entries, Raft's own state, and marks of snapshots.
+//! The basic types of the Raft log: entries, the hard state, and snapshot metadata.
 
 use bytes::Bytes;
 use headwater_metadata::image::Position;
@@ -6,14 +6,14 @@ use headwater_types::{EndOffset, LeaderEpoch, Offset};
 use raft::eraftpb;
 use std::collections::BTreeSet;
 
-/// The largest index and term taken from a peer: far beyond any real one, and far enough from the
-/// end of their type that adding to them is safe.
+/// The largest index or term accepted from a peer. It is far above any real value, and small enough that additions
+/// cannot overflow.
 pub(super) const NUMBER_MAX: u64 = 1 << 31;
 
-/// Voters and learners of a quorum, each.
+/// The maximum number of voters in a quorum, and also of learners.
 pub(crate) const MEMBERS_MAX: usize = 1_000;
 
-/// What an entry holds.
+/// The type of an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum EntryKind {
@@ -22,12 +22,12 @@ pub enum EntryKind {
     Metadata = 0,
     /// A change of the voters.
     Voters = 1,
-    /// The same in the form of joint consensus.
+    /// A change of the voters by joint consensus.
     VotersJoint = 2,
 }
 
 impl EntryKind {
-    /// The kind behind a number.
+    /// The kind for a numeric code.
     pub const fn from_code(code: u32) -> Option<Self> {
         match code {
             0 => Some(Self::Metadata),
@@ -41,11 +41,11 @@ impl EntryKind {
 /// An entry of the Raft log.
 #[derive(Clone, PartialEq, Eq)]
 pub struct LogEntry {
-    /// Its place, counted from 1.
+    /// Its index in the log, starting at 1.
     pub index: u64,
     /// The term in which it was proposed.
     pub term: u64,
-    /// What `data` is.
+    /// The type of `data`.
     pub kind: EntryKind,
     /// The content.
     pub data: Bytes,
@@ -64,7 +64,7 @@ impl LogEntry {
         Offset(to_i64(self.index).saturating_sub(1))
     }
 
-    /// Where an image stands that holds everything up to this entry.
+    /// The position of an image that includes all entries up to this one.
     pub fn position(&self) -> Position {
         Position { end: EndOffset(to_i64(self.index)), epoch: epoch(self.term) }
     }
@@ -92,7 +92,7 @@ impl LogEntry {
     }
 }
 
-/// The epoch that stands for a term. Terms of a real log fit; others were refused when read.
+/// The leader epoch for a Raft term. The terms of a real log fit, because larger ones are rejected when read.
 pub(crate) fn epoch(term: u64) -> LeaderEpoch {
     LeaderEpoch(i32::try_from(term).unwrap_or(i32::MAX))
 }
@@ -101,12 +101,12 @@ pub(crate) fn to_i64(index: u64) -> i64 {
     i64::try_from(index).unwrap_or(i64::MAX)
 }
 
-/// What a Raft node must never forget.
+/// The Raft state that must be durable.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     /// The highest term seen.
     pub term: u64,
-    /// Whom it voted for in that term; 0 for nobody.
+    /// The Raft id that it voted for in that term; 0 if it has not voted.
     pub vote: u64,
     /// An index up to which entries are committed; may lag behind.
     pub commit: u64,
@@ -123,7 +123,7 @@ impl HardState {
     }
 }
 
-/// Names a snapshot: the last entry it covers, and the voters then.
+/// Identifies a snapshot: the last entry that it covers, and the voters at that point.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotMark {
     /// The last index it covers; 0 for none.
@@ -137,8 +137,8 @@ pub struct SnapshotMark {
 }
 
 impl SnapshotMark {
-    /// Whether it can be the mark of a snapshot. The crate `raft` aborts the process when it restores
-    /// a list of members that is empty, names a member twice, or names 0.
+    /// Whether this is a valid snapshot mark. The crate `raft` aborts the process when it restores a member list that
+    /// is empty, has a duplicate, or contains 0.
     pub(crate) fn is_sound(&self) -> bool {
         let Self { index, term, voters, learners } = self;
         let members: BTreeSet<u64> = voters.iter().chain(learners).copied().collect();

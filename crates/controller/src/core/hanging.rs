@@ -1,19 +1,19 @@
 //! The leader's decisions about members whose disks hang.
 //!
-//! Each member reports its disks in its answers to Raft's heartbeats, which wait for no write. A member loses its roles
-//! only to members with much faster disks. So leaders stay if all disks are slow.
+//! Each member reports its disk health in its Raft heartbeat responses, which do not wait for a write. A member loses
+//! its roles only to members with much faster disks, so leaders stay if all disks are slow.
 
 use super::{Core, DiskHealth};
 use headwater_types::BrokerId;
 use raft::StateRole;
 
 impl<T> Core<T> {
-    /// Takes the newest verdict on this node's disks.
+    /// Records the latest health of this node's disks.
     pub(crate) fn note_disk(&mut self, health: DiskHealth) {
         self.disk = health;
     }
 
-    /// The disks of a member that answers this leader.
+    /// The disk health of a member, if it responds to this leader.
     pub(super) fn disk_of(&self, member: u64) -> Option<DiskHealth> {
         match member == self.options.raft_id {
             true => Some(self.disk),
@@ -21,7 +21,7 @@ impl<T> Core<T> {
         }
     }
 
-    /// Hands the lead over if this leader's disk hangs, and a majority can elect and commit without it.
+    /// Transfers leadership if this leader's disk hangs, and a majority can elect and commit without it.
     pub(super) fn leave_hanging_disk(&mut self) {
         let raft = &self.node.raft;
         if !self.disk.hangs() || raft.state != StateRole::Leader || raft.lead_transferee.is_some() {

@@ -1,4 +1,4 @@
-//! What goes into the core and what comes out of it.
+//! The inputs and outputs of the core.
 
 use super::{HardState, LogEntry, SnapshotMark};
 use crate::generated::controller as wire;
@@ -13,7 +13,7 @@ pub const SNAPSHOT_ENTRIES: u64 = 10_000;
 /// Bytes of entries after which a snapshot is due (Kafka's figure).
 pub const SNAPSHOT_BYTES: u64 = 20 * 1024 * 1024;
 
-/// Bytes of one entry. The largest is that of a broker with a million partitions that comes or goes.
+/// The maximum size of one entry. The largest comes from a broker with a million partitions that joins or leaves.
 pub const ENTRY_BYTES_MAX: usize = 200 * 1024 * 1024;
 
 /// Bytes of entries that may be proposed and not yet committed. Beyond it, proposals are refused.
@@ -23,32 +23,32 @@ pub const UNCOMMITTED_BYTES_MAX: u64 = 256 * 1024 * 1024;
 /// the leader sends them again.
 pub(crate) const WAITING_BYTES_MAX: u64 = 64 * 1024 * 1024;
 
-/// The feature whose level says which records there may be.
+/// The feature whose level determines which records the log may hold.
 pub const VERSION_FEATURE: &str = headwater_metadata::version::FEATURE;
 
-/// What a node knows of itself.
+/// A node's own settings.
 #[derive(Clone)]
 pub struct CoreOptions {
-    /// Its Raft id, not 0 and never used again by another folder.
+    /// Its Raft id. It is never 0, and no other metadata directory reuses it.
     pub raft_id: u64,
-    /// The voters of a new quorum; an older one's are in its snapshot and log.
+    /// The voters of a new quorum. An existing quorum reads them from its snapshot and log.
     pub voters: Vec<u64>,
-    /// Where election timeouts come from.
+    /// The seed for random election timeouts.
     pub seed: u64,
-    /// What the first leader of a new cluster does first.
+    /// The first command of a new cluster's first leader.
     pub initialize: InitializeCluster,
-    /// The rules of decisions.
+    /// The policy for deciding commands.
     pub policy: Policy,
     /// When a snapshot is due.
     pub snapshot_every: SnapshotEvery,
 }
 
-/// When a snapshot is due: at whatever comes first.
+/// A snapshot is due when either limit is reached.
 #[derive(Clone, Copy, Debug)]
 pub struct SnapshotEvery {
-    /// After so many entries.
+    /// The number of entries since the last snapshot.
     pub entries: u64,
-    /// After so many bytes of entries.
+    /// The bytes of entries since the last snapshot.
     pub bytes: u64,
 }
 
@@ -58,7 +58,7 @@ impl Default for SnapshotEvery {
     }
 }
 
-/// What was found on disk at start.
+/// The state read from disk at startup.
 #[derive(Debug, Default)]
 pub struct Restored {
     /// Raft's own state.
@@ -67,35 +67,35 @@ pub struct Restored {
     pub snapshot: SnapshotMark,
     /// The image of that snapshot.
     pub image: Image,
-    /// The entries behind the snapshot, without gaps.
+    /// The entries after the snapshot, without gaps.
     pub entries: Vec<LogEntry>,
 }
 
-/// The world as far as the core may look at it.
+/// The clock and the source of randomness for the core.
 pub struct Environment<'a> {
     /// The wall clock in milliseconds.
     pub now_ms: i64,
-    /// Gives 16 random bytes a call.
+    /// Returns 16 random bytes per call.
     pub ids: &'a mut dyn FnMut() -> [u8; 16],
 }
 
-/// Metadata that is committed now.
+/// Newly committed metadata.
 #[derive(Clone, Debug)]
 pub struct Committed {
-    /// All of it.
+    /// The complete image.
     pub image: Arc<Image>,
-    /// How it differs from what was committed before.
+    /// The changes since the previous committed image.
     pub delta: Arc<Delta>,
 }
 
-/// What is to be made durable, in this order and as a whole.
+/// The data to make durable, completely and in field order.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Write {
     /// A snapshot that came from a peer: it replaces the log.
     pub install: Option<SnapshotMark>,
-    /// Raft's own state, where it changed; before the entries, for they may be of its new term.
+    /// The hard state, if it changed. It is written before the entries, because they may belong to its new term.
     pub hard_state: Option<HardState>,
-    /// To be appended; what is in the log from the first one's index on is cut off before.
+    /// The entries to append. The log is first truncated from the first entry's index on.
     pub entries: Vec<LogEntry>,
 }
 
@@ -120,46 +120,46 @@ impl Write {
     }
 }
 
-/// What is to be done.
+/// An action for the shell to carry out.
 #[derive(Debug)]
 pub enum Effect<T> {
-    /// True whatever the disk does: send at once.
+    /// Send this message immediately. It does not depend on a disk write.
     Send(wire::RaftMessage),
     /// Make `write` durable, then send `then` and call [`Core::handle_persisted`](super::Core::handle_persisted).
     Persist {
-        /// What.
+        /// The data to write.
         write: Write,
-        /// Messages that promise it.
+        /// The messages that must wait until the write is durable.
         then: Vec<wire::RaftMessage>,
     },
-    /// New committed metadata, before any answer that speaks of it.
+    /// Publish newly committed metadata. This precedes any response that depends on it.
     Publish(Committed),
-    /// The end of a command.
+    /// The response to a command.
     Answer {
-        /// Whose.
+        /// The ticket that the caller passed with the command.
         ticket: T,
-        /// What became of it.
+        /// The command's result.
         outcome: Result<CommandReply, CommandError>,
     },
     /// Write a snapshot of an image, then call [`Core::handle_snapshot_written`](super::Core::handle_snapshot_written) or
     /// [`Core::handle_snapshot_failed`](super::Core::handle_snapshot_failed); meanwhile everything else may go on.
     Snapshot {
-        /// Its name.
+        /// The snapshot's position and members.
         mark: SnapshotMark,
-        /// What it holds.
+        /// The image to write.
         image: Arc<Image>,
     },
 }
 
-/// The controller cannot go on.
+/// A fatal error of the controller.
 #[derive(Debug, thiserror::Error)]
 pub enum CoreError {
-    /// A committed entry is no metadata of this version.
+    /// A committed entry is not metadata that this version can read.
     #[error("entry {index} of the metadata log cannot be read: {reason}")]
     Unreadable {
         /// The entry's index.
         index: u64,
-        /// Why.
+        /// The decoding error.
         reason: String,
     },
     /// A committed entry cannot be applied.
@@ -167,7 +167,7 @@ pub enum CoreError {
     Apply {
         /// The entry's index.
         index: u64,
-        /// Why.
+        /// The cause.
         error: ApplyError,
     },
     /// The metadata was written by a newer version.
@@ -181,13 +181,13 @@ pub enum CoreError {
         /// The highest level that this version knows.
         supported: i16,
     },
-    /// What was found on disk does not go together.
+    /// The state on disk is inconsistent.
     #[error("the metadata directory is damaged: {0}")]
     Inconsistent(String),
-    /// The quorum does not take this node as a member.
+    /// The quorum rejects this node as a member.
     #[error("{0}")]
     Excluded(String),
-    /// The consensus library refused.
+    /// The Raft library returned an error.
     #[error("consensus: {0}")]
     Raft(#[from] raft::Error),
 }

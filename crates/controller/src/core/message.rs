@@ -1,8 +1,8 @@
-//! Raft's messages as they travel, and what makes one fit to be taken in.
+//! The wire form of Raft messages, and their validation.
 //!
-//! The crate `raft` trusts its peers and aborts the process on impossible input. So a message is
-//! read from our own form, never by the crate's protobuf code. [`check`] and [`check_offer`] prove
-//! that the crate can take it.
+//! The crate `raft` trusts its peers and aborts the process on impossible input. So messages are decoded from our own
+//! format, never by the crate's protobuf code. [`check`] and [`check_offer`] ensure that a message is safe to pass to
+//! the crate.
 
 use super::entry::{EntryKind, LogEntry, NUMBER_MAX, SnapshotMark};
 use super::voters;
@@ -12,15 +12,15 @@ use prost::Message as _;
 use raft::CAMPAIGN_TRANSFER;
 use raft::eraftpb::{Message, MessageType};
 
-/// What a node knows when it judges a message.
+/// The node's state, against which a message is validated.
 pub(super) struct Known<'a> {
     /// Its own Raft id.
     pub(super) own: u64,
     /// Whether a Raft id belongs to the quorum.
     pub(super) is_peer: &'a dyn Fn(u64) -> bool,
-    /// The cluster, once known.
+    /// The cluster id, once known.
     pub(super) cluster_id: Option<&'a str>,
-    /// Whether all members knew the cluster before their first message.
+    /// Whether all members knew the cluster id before their first message.
     pub(super) is_cluster_agreed: bool,
     /// Its term.
     pub(super) term: u64,
@@ -28,34 +28,34 @@ pub(super) struct Known<'a> {
     pub(super) last_index: u64,
     /// The index up to which its log is committed.
     pub(super) committed: u64,
-    /// Whether a vote may come: a candidate asks for votes only once its log is durable.
+    /// Whether a granted vote is possible now. A candidate requests votes only once its log is durable.
     pub(super) can_be_elected: bool,
     /// The term of an entry of its log.
     pub(super) term_of: &'a dyn Fn(u64) -> Option<u64>,
 }
 
-/// A message was refused.
+/// The reason why a message was rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum MessageError {
-    /// Of another cluster.
+    /// The message belongs to another cluster.
     #[error("a message of cluster {found:?}")]
     OtherCluster {
         /// The cluster it names.
         found: String,
     },
-    /// For somebody else.
+    /// The message is addressed to another node.
     #[error("a message for Raft node {to}")]
     NotForUs {
         /// The receiver it names.
         to: u64,
     },
-    /// From nobody in the quorum.
+    /// The sender is not a member of the quorum.
     #[error("a message from Raft node {from}, which is no peer")]
     NoPeer {
         /// The sender it names.
         from: u64,
     },
-    /// Of a kind that does not travel, or that is not known.
+    /// The message type is unknown, or is never sent between nodes.
     #[error("a message of kind {kind}")]
     Kind {
         /// The number of its kind.
@@ -66,12 +66,12 @@ pub enum MessageError {
     Impossible {
         /// Its kind.
         kind: MessageType,
-        /// What is wrong with it.
+        /// The invalid field.
         field: &'static str,
     },
 }
 
-/// The field of a heartbeat that lies beyond this node's log.
+/// The field name in the error for a heartbeat whose commit index is beyond this node's log.
 const COMMIT_INDEX: &str = "commit index";
 
 impl MessageError {
@@ -83,7 +83,7 @@ impl MessageError {
 
 /// Whether a message is for this node, from a member of its quorum, and of its cluster.
 fn check_address(message: &wire::RaftMessage, known: &Known<'_>) -> Result<(), MessageError> {
-    // A new voter does not know its cluster before the first leader has named it.
+    // A new voter does not know its cluster id until the first leader has set it.
     if let Some(cluster_id) = known.cluster_id
         && (known.is_cluster_agreed || !message.cluster_id.is_empty())
         && message.cluster_id != cluster_id
@@ -99,7 +99,7 @@ fn check_address(message: &wire::RaftMessage, known: &Known<'_>) -> Result<(), M
     Ok(())
 }
 
-/// Reads a leader's offer of a snapshot, and proves that the snapshot may be installed.
+/// Decodes a leader's snapshot offer, and checks that the snapshot may be installed.
 pub(super) fn check_offer(
     message: &wire::RaftMessage,
     known: &Known<'_>,
@@ -129,7 +129,7 @@ pub(super) fn check_offer(
     Ok(mark)
 }
 
-/// Reads a message and proves that it may be taken in.
+/// Decodes a message, and checks that it is safe to pass to Raft.
 pub(super) fn check(
     message: wire::RaftMessage,
     known: &Known<'_>,
@@ -151,16 +151,16 @@ pub(super) fn check(
     match kind {
         MessageType::MsgAppend => check_entries(&message, kind, known)?,
         _ if !message.entries.is_empty() => return Err(impossible("entry")),
-        // A leader says to each follower only what that one has acknowledged.
+        // A heartbeat's commit index never exceeds the index that this follower has acknowledged.
         MessageType::MsgHeartbeat if message.commit > known.last_index => {
             return Err(impossible(COMMIT_INDEX));
         }
-        // The log may have changed since an earlier term. The library ignores such answers.
+        // The log may have changed since an earlier term. The library ignores such responses.
         _ if message.term < known.term => {}
         MessageType::MsgAppendResponse if !message.reject && message.index > known.last_index => {
             return Err(impossible("index"));
         }
-        // The library asserts it.
+        // The library would fail an assertion on this vote.
         MessageType::MsgRequestVoteResponse if !message.reject && !known.can_be_elected => {
             return Err(impossible("vote"));
         }
@@ -178,8 +178,8 @@ pub(super) fn check(
     checked.reject = message.reject;
     checked.reject_hint = message.reject_hint;
     checked.priority = message.priority;
-    // The leader has asked this candidate to take over, so its lease does not count. Other contexts answer
-    // read requests, which are not sent: nobody may claim that one was.
+    // Keep only the transfer context: the leader asked this candidate to take over, so the leader's lease does not
+    // apply. Other contexts belong to read requests, which we never send, so a peer must not inject one.
     if kind == MessageType::MsgRequestVote && message.context == CAMPAIGN_TRANSFER {
         checked.context = bytes::Bytes::from_static(CAMPAIGN_TRANSFER);
     }
@@ -198,8 +198,8 @@ pub(super) fn check(
     Ok(checked)
 }
 
-/// The kinds that travel. A proposal, a request to take over or to read is ours to make, and
-/// snapshots go their own way.
+/// The message types accepted from peers. Proposals, transfer requests and read requests are only created locally, and
+/// snapshots use a separate path.
 fn kind(code: u32) -> Option<MessageType> {
     use MessageType::{
         MsgAppend, MsgAppendResponse, MsgHeartbeat, MsgHeartbeatResponse, MsgRequestPreVote,
@@ -219,7 +219,7 @@ fn kind(code: u32) -> Option<MessageType> {
     kinds.into_iter().find(|kind| *kind as u32 == code)
 }
 
-/// Whether entries continue one another, and contradict nothing that is committed here.
+/// Checks that the entries are consecutive and do not contradict this node's committed entries.
 fn check_entries(
     message: &wire::RaftMessage,
     kind: MessageType,
@@ -228,8 +228,8 @@ fn check_entries(
     let impossible = |field| MessageError::Impossible { kind, field };
     let mut index = message.index;
     let mut term = message.log_term;
-    // Only the place before the first entry has term 0. The library takes term 0 for a match with any
-    // index outside its log, and aborts the process when it commits there.
+    // Only index 0 has term 0. The library treats term 0 as a match for any index outside its log, and aborts the
+    // process when it commits there.
     if message.log_term > message.term || (message.index == 0) != (message.log_term == 0) {
         return Err(impossible("log term"));
     }
@@ -254,7 +254,7 @@ fn check_entries(
     Ok(())
 }
 
-/// A message in the form in which it travels.
+/// Converts a message to its wire form.
 pub(super) fn to_wire(message: Message, cluster_id: &str) -> wire::RaftMessage {
     let snapshot = message.snapshot.as_ref().map(|snapshot| {
         let metadata = snapshot.get_metadata();

@@ -1,12 +1,12 @@
 //! The controller without I/O: a Raft node, the images, and the commands that wait.
 //!
-//! Feed it with the `handle_*` functions, then let [`Core::poll`] say what is to be done, in
-//! order. What must wait for the disk travels inside [`Effect::Persist`], and one such write is under
-//! way at a time. Meanwhile a node with peers still sends heartbeats and answers them.
+//! Pass inputs to the `handle_*` functions, then call [`Core::poll`] for the effects to carry out, in order. Messages
+//! that must wait for the disk are inside [`Effect::Persist`], and only one such write is in flight at a time.
+//! Meanwhile, a node with peers still sends heartbeats and responds to them.
 //!
-//! A command is decided against the newest image, which holds what is proposed but not committed
-//! yet, so that many commands can share one write. Its answer waits until everything it saw is
-//! committed; that goes for refusals too, since they may rest on what is taken back.
+//! A command is decided against the newest image, which includes uncommitted proposals, so that many commands can share
+//! one write. Its response waits until all entries that it saw are committed. Rejections wait too, because they may
+//! depend on a change that is rolled back.
 
 mod admission;
 mod contacts;
@@ -67,23 +67,22 @@ use std::sync::Arc;
 /// Bytes of entries in one message to a peer.
 const MESSAGE_BYTES_MAX: u64 = 1024 * 1024;
 
-/// Messages under way to one peer.
+/// The maximum number of messages in flight to one peer.
 const MESSAGES_IN_FLIGHT_MAX: usize = 64;
 
-/// Commands whose answer waits for a commit.
+/// The maximum number of commands whose response waits for a commit.
 const WAITING_MAX: usize = 100_000;
 
-/// The answer of a command that waits.
+/// A command's response that waits for a commit.
 #[derive(Debug)]
 struct Waiting<T> {
-    /// The last entry it saw.
+    /// The index of the last entry that the decision saw.
     index: u64,
     ticket: T,
     outcome: Result<CommandReply, CommandError>,
 }
 
-/// The controller without I/O. `T` is what a caller gives with a command and gets back with its
-/// answer.
+/// The controller without I/O. `T` is the ticket that a caller passes with a command and gets back with its response.
 pub struct Core<T> {
     node: RawNode<Entries>,
     timeouts: Timeouts,
@@ -91,23 +90,23 @@ pub struct Core<T> {
     hurry: Option<Hurry>,
     options: CoreOptions,
     committed: Arc<Image>,
-    /// While this node leads and has applied all that came before: the image with everything
-    /// proposed, and the last proposed index.
+    /// The image with all proposals, and the last proposed index. It is set only while this node leads and has applied
+    /// all earlier entries.
     newest: Option<Newest>,
     /// In the order of their index.
     waiting: VecDeque<Waiting<T>>,
-    /// Answers that need not wait, and what else is to be done.
+    /// Responses that need not wait, and other pending effects.
     ready: Vec<Effect<T>>,
     writes: Writes,
     snapshots: Snapshots,
     copies: Copies,
     contacts: Contacts,
-    /// Of this node.
+    /// The health of this node's disks.
     disk: DiskHealth,
-    /// The term that Raft last wanted to be durable, and the step that writes it.
+    /// The latest term that Raft needs to persist, and the number of the step that writes it.
     term_written: (u64, u64),
     unfinished: Unfinished,
-    /// The cluster, where it was agreed upon before the first election.
+    /// The cluster id, if the nodes agreed on it before the first election.
     agreed_cluster: Option<String>,
     /// The image of a snapshot that a peer sent, until Raft takes it.
     installing: Option<(SnapshotMark, Arc<Image>)>,
@@ -122,7 +121,7 @@ struct Newest {
 #[derive(Debug, Default)]
 struct Snapshots {
     latest: u64,
-    /// The one before: the log is kept from there on, should the latest prove unreadable.
+    /// The index of the previous snapshot. The log is kept from there on, in case the latest is unreadable.
     previous: u64,
     entries_since: u64,
     bytes_since: u64,
@@ -142,11 +141,11 @@ impl<T> std::fmt::Debug for Core<T> {
 }
 
 impl<T> Core<T> {
-    /// Starts from what was found on disk. The only voter stands for election at once.
+    /// Starts from the state on disk. A sole voter starts an election immediately.
     ///
     /// # Errors
     ///
-    /// What was found does not go together.
+    /// The state on disk is inconsistent.
     pub fn new(options: CoreOptions, restored: Restored) -> Result<Self, CoreError> {
         Self::with_timeouts(options, restored, &QuorumTimeouts::default())
     }
@@ -210,18 +209,18 @@ impl<T> Core<T> {
         Ok(core)
     }
 
-    /// What is committed and applied.
+    /// The committed and applied image.
     pub fn committed(&self) -> &Arc<Image> {
         &self.committed
     }
 
-    /// Refuses messages of other clusters from the first one on. Without this a new voter takes messages
-    /// of any cluster until a leader has named its own.
+    /// Sets the cluster id, so that messages from other clusters are rejected from the start. Otherwise a new voter
+    /// accepts messages from any cluster until a leader has set its id.
     pub fn agree_on_cluster(&mut self, cluster_id: String) {
         self.agreed_cluster = Some(cluster_id);
     }
 
-    /// The name of the cluster in messages, once known.
+    /// The cluster id used in messages, once known.
     pub fn cluster_id(&self) -> Option<&str> {
         self.agreed_cluster.as_deref().or(self.committed.cluster_id().map(|id| &**id))
     }
@@ -233,7 +232,7 @@ impl<T> Core<T> {
             && self.node.raft.promotable()
     }
 
-    /// Whether there are other voters or learners: then time matters.
+    /// Whether there are other voters or learners. If so, the core needs ticks.
     pub fn has_peers(&self) -> bool {
         let own = self.options.raft_id;
         self.node.raft.prs().iter().any(|(&id, _)| id != own)
@@ -259,17 +258,17 @@ impl<T> Core<T> {
         self.timeouts.set(&mut self.node);
     }
 
-    /// A peer sent a message.
+    /// Handles a message from a peer.
     ///
     /// # Errors
     ///
-    /// The message is refused; nothing else has happened.
+    /// The message is rejected, and the state is unchanged.
     pub fn handle_message(&mut self, message: wire::RaftMessage) -> Result<(), MessageError> {
         let disk = (message.kind == MessageType::MsgHeartbeatResponse as u32)
             .then(|| DiskHealth::decode(&message.context));
         let message = self.judge(|known| check(message, known))?;
         if !message.entries.is_empty() && self.writes.waiting_bytes() >= WAITING_BYTES_MAX {
-            // The disk is too slow for this leader. It sends the entries again.
+            // Drop the entries, because this node's disk cannot keep up. The leader sends them again.
             return Ok(());
         }
         if message.get_msg_type() == MessageType::MsgTimeoutNow && !self.may_campaign() {
@@ -280,7 +279,7 @@ impl<T> Core<T> {
             message.get_msg_type(),
             MessageType::MsgAppendResponse | MessageType::MsgHeartbeatResponse
         );
-        // A stale message is no error, and all others were checked.
+        // Ignore the result: a stale message is harmless, and all others were validated.
         let _ = self.node.step(message);
         let raft = &self.node.raft;
         if let Some(member) = raft.prs().get(from).filter(|_| is_answer && term == raft.term) {
@@ -290,13 +289,13 @@ impl<T> Core<T> {
         Ok(())
     }
 
-    /// A leader offers a snapshot, because this node lacks entries that the leader no longer has.
-    /// Returns the snapshot where it is really needed. The caller then fetches it and hands it to
+    /// Handles a leader's snapshot offer, sent because this node lacks entries that the leader no longer has. Returns
+    /// the snapshot's mark if it is really needed. The caller then fetches it and passes it to
     /// [`Core::handle_snapshot`].
     ///
     /// # Errors
     ///
-    /// The offer is refused; nothing else has happened.
+    /// The offer is rejected, and the state is unchanged.
     pub fn handle_offer(
         &mut self,
         message: &wire::RaftMessage,
@@ -312,7 +311,7 @@ impl<T> Core<T> {
         Ok(None)
     }
 
-    /// A member asks for a piece of the snapshot that this node has offered.
+    /// Records that a member requested a chunk of the offered snapshot.
     pub fn handle_snapshot_request(&mut self, member: u64) {
         if self.node.raft.state == StateRole::Leader && self.is_member(member) {
             self.copies.note(member);
@@ -326,7 +325,7 @@ impl<T> Core<T> {
         log.applied.saturating_add(1) < log.first_index()
     }
 
-    /// The committed entries behind an index that are still in memory.
+    /// The committed entries after `index` that are still in memory.
     #[cfg(test)]
     pub(crate) fn committed_entries_behind(&self, index: u64) -> Vec<LogEntry> {
         let log = &self.node.raft.raft_log;
@@ -347,7 +346,7 @@ impl<T> Core<T> {
         self.node.raft.raft_log.term(index).unwrap()
     }
 
-    /// Has a message judged by what this node knows.
+    /// Runs a message check against this node's current state.
     fn judge<R>(&self, by: impl FnOnce(&Known<'_>) -> R) -> R {
         let log = &self.node.raft.raft_log;
         by(&Known {
@@ -364,7 +363,7 @@ impl<T> Core<T> {
         })
     }
 
-    /// A command came in. Its answer is an [`Effect::Answer`] of some later [`Core::poll`].
+    /// Handles a command. A later [`Core::poll`] returns its response as an [`Effect::Answer`].
     pub fn handle_command(&mut self, ticket: T, command: &Command, world: &mut Environment<'_>) {
         let outcome = self.decide_and_propose(command, world);
         match outcome {
@@ -376,7 +375,7 @@ impl<T> Core<T> {
         }
     }
 
-    /// Decides a command and proposes its records. Gives the last index that the outcome rests on.
+    /// Decides a command and proposes its records. Returns the outcome, and the last index that it depends on.
     #[allow(clippy::type_complexity)]
     fn decide_and_propose(
         &mut self,
@@ -390,7 +389,7 @@ impl<T> Core<T> {
             return Err(overloaded());
         }
         let changed = match command {
-            // It rests on no entry, because an operator needs it most when nothing is committed.
+            // Do not wait for any entry, because an operator needs this most when the quorum cannot commit.
             Command::DescribeQuorum => {
                 return Ok((0, Ok(CommandReply::Quorum(self.progress(world.now_ms)))));
             }
@@ -412,7 +411,7 @@ impl<T> Core<T> {
             return Ok((newest.index, Ok(decision.reply)));
         }
         let entries = parts::split(decision.records).map_err(too_large)?;
-        // In one step: Raft takes all entries of the decision or none.
+        // Propose in one step, so that Raft accepts all entries of the decision or none.
         match self.node.raft.step(proposal(self.options.raft_id, entries)) {
             Ok(()) => {}
             Err(raft::Error::ProposalDropped) => return Err(overloaded()),
@@ -423,8 +422,8 @@ impl<T> Core<T> {
         Ok((newest.index, Ok(decision.reply)))
     }
 
-    /// A snapshot came from a peer, was read in full, and lies durably among this node's own
-    /// snapshots: what follows gives the log up for it.
+    /// Installs a peer's snapshot. It must be fully read and durably stored with this node's own snapshots, because the
+    /// log is discarded in its favour.
     pub fn handle_snapshot(&mut self, from: u64, mark: SnapshotMark, image: Arc<Image>) {
         let raft = &self.node.raft;
         if !self.is_peer(from)
@@ -435,7 +434,8 @@ impl<T> Core<T> {
         {
             return;
         }
-        // Copying took a while. The leader of today is to learn about it, whoever offered it.
+        // The leader may have changed during the transfer. Acknowledge to the current one, regardless of which node
+        // made the offer.
         let message = snapshot_message(&mark, raft.leader_id, self.options.raft_id, raft.term);
         self.installing = Some((mark, image));
         let _ = self.node.step(message);
@@ -446,7 +446,7 @@ impl<T> Core<T> {
         self.timeouts.set(&mut self.node);
     }
 
-    /// The write of the last [`Effect::Persist`] is durable.
+    /// Reports that the write of the last [`Effect::Persist`] is durable.
     pub fn handle_persisted(&mut self) {
         let Some(number) = self.writes.complete() else { return };
         self.node.on_persist_ready(number);
@@ -463,8 +463,8 @@ impl<T> Core<T> {
         self.snapshots.is_requested = self.snapshots.entries_since > 0;
     }
 
-    /// A snapshot is durable. Returns the index up to which the log may be deleted: what only the
-    /// one before needs.
+    /// Reports that a snapshot is durable. Returns the index up to which the log may be deleted, which is that of the
+    /// previous snapshot.
     pub fn handle_snapshot_written(&mut self, mark: SnapshotMark) -> u64 {
         self.snapshots.writing = false;
         if mark.index < self.snapshots.latest {
@@ -480,24 +480,24 @@ impl<T> Core<T> {
         keep_from
     }
 
-    /// A snapshot could not be written. The log goes on without, and the next one is due as usual.
+    /// Reports that a snapshot could not be written. The log continues without it, and the next one is due as usual.
     pub fn handle_snapshot_failed(&mut self) {
         self.snapshots.writing = false;
     }
 
-    /// Says what is to be done now, in order. Call it again after [`Core::handle_persisted`], and
-    /// until it says nothing.
+    /// Appends the pending effects to `out`, in order. Call it again after [`Core::handle_persisted`], and repeat until
+    /// it yields nothing.
     ///
     /// # Errors
     ///
-    /// The controller cannot go on; the process has to stop.
+    /// The error is fatal, and the process must stop.
     pub fn poll(&mut self, out: &mut Vec<Effect<T>>) -> Result<(), CoreError> {
         self.follow_role(out);
         self.elect_sole_voter()?;
         self.follow_role(out);
         out.append(&mut self.ready);
         self.begin_write(out);
-        // A lone voter has nobody to talk to during a write.
+        // A node without peers has no messages to send during a write, so it waits for the write to finish.
         while (self.writes.are_done() || self.has_peers()) && self.node.has_ready() {
             self.poll_raft(out)?;
             self.begin_write(out);
@@ -538,13 +538,14 @@ impl<T> Core<T> {
         let entries = ready.take_entries();
         write.entries = entries.iter().map(LogEntry::from_raft).collect();
         let hard_state = ready.hs().map(HardState::from_raft);
-        // Raft can do without a durable commit index. A start needs it to tell a damaged log from a torn one.
+        // Raft does not need a durable commit index, but startup uses it to distinguish a damaged log from a torn one.
         write.hard_state = hard_state;
         for message in ready.take_persisted_messages() {
             match message.get_msg_type() {
-                // The leader of a snapshot's time may be unknown.
+                // The response to a snapshot has no recipient if the leader is unknown.
                 _ if message.to == 0 => {}
-                // It promises nothing about the log, and a leader that misses it for long steps down.
+                // Send a heartbeat response at once. It acknowledges no entries, and a leader steps down if responses
+                // stay away for long.
                 MessageType::MsgHeartbeatResponse => {
                     let context = self.disk.encode();
                     out.push(Effect::Send(wire::RaftMessage { context, ..wire(message) }));
@@ -565,7 +566,7 @@ impl<T> Core<T> {
         Ok(())
     }
 
-    /// Begins the next write, unless one is under way.
+    /// Begins the next write, unless one is in flight.
     fn begin_write(&mut self, out: &mut Vec<Effect<T>>) {
         let Some(Step { number, write, then }) = self.writes.begin() else { return };
         if write.is_empty() {
@@ -577,7 +578,7 @@ impl<T> Core<T> {
         }
     }
 
-    /// Takes over the image of a peer's snapshot.
+    /// Installs the image of a peer's snapshot.
     fn install(&mut self, out: &mut Vec<Effect<T>>) -> Option<SnapshotMark> {
         let (mark, image) = self.installing.take()?;
         let delta = headwater_metadata::image::delta(&self.committed, &image);
@@ -591,7 +592,7 @@ impl<T> Core<T> {
         Some(mark)
     }
 
-    /// Applies committed entries, publishes the image and answers who waited for it.
+    /// Applies committed entries, publishes the image, and responds to the commands that waited for them.
     fn apply(
         &mut self,
         entries: &[raft::eraftpb::Entry],
@@ -616,7 +617,7 @@ impl<T> Core<T> {
         self.committed = Arc::new(image);
         self.node.advance_apply_to(last.index);
         if !self.has_peers() {
-            // Only a peer would ask for them again.
+            // Drop the applied entries, because only a peer would need them again.
             self.node.mut_store().forget_to(last.index);
         }
         let committed = Committed { image: Arc::clone(&self.committed), delta: Arc::new(delta) };
@@ -639,12 +640,12 @@ impl<T> Core<T> {
         );
     }
 
-    /// Takes up or lays down the right to decide.
+    /// Activates or deactivates this controller according to its Raft role.
     fn follow_role(&mut self, out: &mut Vec<Effect<T>>) {
         if self.node.raft.state != StateRole::Leader {
             self.contacts = Contacts::default();
             if self.newest.take().is_some() {
-                // The next leader may commit them or not.
+                // The outcome of the waiting commands is unknown, because the next leader may or may not commit them.
                 out.extend(self.waiting.drain(..).map(|waiting| Effect::Answer {
                     ticket: waiting.ticket,
                     outcome: Err(unknown_outcome()),
@@ -656,8 +657,8 @@ impl<T> Core<T> {
             self.track_members();
         }
         let log = &self.node.raft.raft_log;
-        // While nothing was proposed here, the last entry is the empty one with which this node
-        // began to lead. Once all before it are applied, nothing of earlier leaders is missing.
+        // Until this leader proposes something, the last entry is the empty one that began its term. Once all entries
+        // before it are applied, the image has all changes of earlier leaders.
         let caught_up = log.applied.saturating_add(1) >= log.last_index();
         if self.newest.is_none() && caught_up {
             self.newest =
@@ -668,15 +669,15 @@ impl<T> Core<T> {
         }
     }
 
-    /// Decides a command that nobody waits for. It needs neither time nor ids. It has no effect where this
-    /// node is not the active controller, or cannot propose anything now.
+    /// Decides an internal command that needs no response, clock or ids. It has no effect if this node is not the
+    /// active controller, or cannot propose now.
     pub fn decide_unasked(&mut self, command: &Command) {
         let mut no_ids = || [0; 16];
         let mut world = Environment { now_ms: 0, ids: &mut no_ids };
         let _ = self.decide_and_propose(command, &mut world);
     }
 
-    /// Gives back everybody who waits: the controller ends without an answer for them.
+    /// Returns the tickets of all pending commands, when the controller stops without responding to them.
     pub fn give_up(&mut self) -> impl Iterator<Item = T> {
         let ready = std::mem::take(&mut self.ready).into_iter().filter_map(|effect| match effect {
             Effect::Answer { ticket, .. } => Some(ticket),
@@ -712,7 +713,7 @@ impl<T> Core<T> {
     }
 }
 
-/// The form in which the crate `raft` takes new entries in.
+/// Builds the message that proposes entries to the crate `raft`.
 fn proposal(from: u64, entries: Vec<Vec<u8>>) -> raft::eraftpb::Message {
     let mut message = raft::eraftpb::Message { from, ..Default::default() };
     message.set_msg_type(MessageType::MsgPropose);
@@ -723,7 +724,7 @@ fn proposal(from: u64, entries: Vec<Vec<u8>>) -> raft::eraftpb::Message {
     message
 }
 
-/// The form in which the crate `raft` takes a snapshot in.
+/// Builds the message that passes a snapshot to the crate `raft`.
 fn snapshot_message(mark: &SnapshotMark, from: u64, to: u64, term: u64) -> raft::eraftpb::Message {
     let mut message = raft::eraftpb::Message { from, to, term, ..Default::default() };
     message.set_msg_type(MessageType::MsgSnapshot);
@@ -739,7 +740,7 @@ fn applied_index(image: &Image) -> u64 {
     u64::try_from(image.position().end.0).unwrap_or(0)
 }
 
-/// The answer of a node that is not the active controller. The command was not taken.
+/// The error from a node that is not the active controller. The command was not accepted.
 pub(crate) fn not_controller() -> CommandError {
     CommandError::new(
         ErrorCode::NotController,
@@ -747,8 +748,8 @@ pub(crate) fn not_controller() -> CommandError {
     )
 }
 
-/// The answer where nobody can say whether a command was carried out. The caller must look at the
-/// metadata before it repeats a command that must not be carried out twice.
+/// The error for a command with an unknown outcome. The caller must check the metadata before it retries a command that
+/// is not idempotent.
 pub(crate) fn unknown_outcome() -> CommandError {
     CommandError::new(
         ErrorCode::RequestTimedOut,
@@ -761,7 +762,7 @@ fn too_large((bytes, limit): (usize, usize)) -> CommandError {
     CommandError::new(ErrorCode::PolicyViolation, text)
 }
 
-/// The answer where a bound on commands is reached. The command was not taken.
+/// The error when too many commands are pending. The command was not accepted.
 pub(crate) fn overloaded() -> CommandError {
     CommandError::new(
         ErrorCode::ThrottlingQuotaExceeded,

@@ -1,9 +1,9 @@
-//! One decision as several entries.
+//! Splits one decision into several entries.
 //!
-//! A broker with 100,000 partitions that comes or goes changes them all at once. One entry for that
-//! would exceed what a message to a peer may hold. So a decision is cut into entries that follow one
-//! another, and all but the last say that more follows. They take effect together with the last one. If
-//! the leader fails before that, the entry with which the next leader begins drops them.
+//! When a broker with 100,000 partitions joins or leaves, all of them change at once. A single entry for that would
+//! exceed the message size limit. So a decision is split into consecutive entries, and all but the last are marked as
+//! continued. They take effect together with the last one. If the leader fails before that, the next leader's first
+//! entry discards them.
 
 use super::ENTRY_BYTES_MAX;
 use headwater_metadata::record::{MetadataEntry, MetadataRecord};
@@ -12,20 +12,20 @@ use prost::Message as _;
 /// Bytes of records after which an entry is full.
 const FULL_BYTES: usize = 8 * 1024 * 1024;
 
-/// Bytes of one record. With it a full entry still fits into a message to a peer.
+/// The maximum size of one record. A full entry plus such a record still fits into a message to a peer.
 const RECORD_BYTES_MAX: usize = 40 * 1024 * 1024;
 
 /// The largest entry that is proposed.
 #[cfg(any(test, feature = "net"))]
 pub(crate) const PROPOSED_BYTES_MAX: usize = FULL_BYTES + RECORD_BYTES_MAX;
 
-/// Bytes that frame a record within an entry, at most.
+/// The maximum framing overhead of a record within an entry.
 const FRAME_BYTES: usize = 8;
 
-/// What entries may hold.
+/// The size limits of entries.
 #[derive(Clone, Copy)]
 struct Limits {
-    /// After so many bytes of records an entry is full.
+    /// An entry is full after this many bytes of records.
     full_bytes: usize,
     /// Bytes of one record.
     record_bytes: usize,
@@ -89,7 +89,7 @@ impl Unfinished {
         !self.records.is_empty()
     }
 
-    /// Takes the next committed entry. Gives the records that take effect with it.
+    /// Adds the next committed entry. Returns the records that take effect with it.
     pub(super) fn take(&mut self, term: u64, entry: MetadataEntry) -> Vec<MetadataRecord> {
         if term != self.term {
             // Another leader has begun. The rest of the decision will never come.

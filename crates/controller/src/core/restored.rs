@@ -1,4 +1,4 @@
-//! Checks of the snapshot and the log that a start finds on disk, and the facts that follow from them.
+//! Validates the snapshot and log found at startup, and derives the commit index, members and image from them.
 
 use super::parts::Unfinished;
 use super::{
@@ -19,9 +19,9 @@ impl Restored {
 
     /// The highest index that is known to be committed.
     ///
-    /// The index on disk may lag. But a leader proposes a change of the members only when the one before is committed.
-    /// Without that fact a node could count votes among members that are two changes old, and their majority need not
-    /// overlap with today's.
+    /// The index on disk may lag. But a leader proposes a membership change only after the previous one is committed,
+    /// so all but the last count as committed. Otherwise a node could count votes in a membership that is two changes
+    /// old, whose majority need not overlap with the current one's.
     pub(crate) fn committed_index(&self) -> u64 {
         let proven = self.member_changes().nth_back(1).map_or(0, |entry| entry.index);
         self.hard_state.commit.max(proven).clamp(self.snapshot.index, self.last_index())
@@ -89,8 +89,7 @@ pub(super) fn apply_entry(
     Ok(change)
 }
 
-/// Refuses what a newer version wrote: records or fields that this one does not know would be lost
-/// without a word.
+/// Rejects metadata written by a newer version, because unknown records or fields would be silently lost.
 pub(super) fn check_version(policy: &Policy, image: &Image) -> Result<(), CoreError> {
     let level = image.feature_level(VERSION_FEATURE);
     let known = policy.features.iter().find(|(name, _)| &**name == VERSION_FEATURE);
@@ -129,7 +128,7 @@ pub(super) fn check_restored(options: &CoreOptions, restored: &Restored) -> Resu
             restored.hard_state.term
         ));
     }
-    // With a cut log this node could elect a leader that lacks committed entries.
+    // With a truncated log, this node could vote for a leader that lacks committed entries.
     let committed = restored.hard_state.commit;
     if committed > expected && restored.members(&options.voters).len() > 1 {
         return refuse(format!(

@@ -1,4 +1,4 @@
-//! The state of the quorum as others are told.
+//! The quorum's state, as reported in responses and metrics.
 
 use super::entry::{epoch, to_i64};
 use super::{Core, TICK};
@@ -6,18 +6,18 @@ use headwater_metadata::command::{MemberProgress, QuorumProgress, VoterKey};
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch};
 use raft::StateRole;
 
-/// What DescribeQuorum tells.
+/// The quorum state that DescribeQuorum reports.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumStatus {
     /// The leader's Raft id, if there is a leader.
     pub leader: Option<u64>,
     /// The leader's epoch: Raft's term.
     pub epoch: LeaderEpoch,
-    /// The end of what is committed.
+    /// The end offset of the committed entries.
     pub high_watermark: EndOffset,
     /// The voters.
     pub voters: Vec<VoterStatus>,
-    /// Those who only follow.
+    /// The members that replicate the log without voting.
     pub observers: Vec<VoterStatus>,
 }
 
@@ -93,7 +93,7 @@ impl<T> Core<T> {
         }
     }
 
-    /// How far each member is, as this leader knows it.
+    /// Each member's replication progress, as this leader knows it.
     pub(super) fn progress(&self, now_ms: i64) -> QuorumProgress {
         let member = |status: &VoterStatus| {
             let (id, node) = (status.raft_id, status.node());
@@ -126,7 +126,8 @@ impl<T> Core<T> {
         (raft.term, (raft.leader_id != raft::INVALID_ID).then_some(raft.leader_id))
     }
 
-    /// A leader's heartbeats, or a follower's answer to one. They name no entry, so they may be sent at any later time.
+    /// A leader's heartbeats, or a follower's heartbeat response. They refer to no entry, so they may be sent at any
+    /// later time.
     #[cfg(feature = "net")]
     pub(crate) fn signs_of_life(&self) -> Vec<super::wire::RaftMessage> {
         use raft::eraftpb::MessageType::{MsgHeartbeat, MsgHeartbeatResponse};
@@ -142,7 +143,7 @@ impl<T> Core<T> {
         };
         match leader {
             Some(leader) if leader != from => vec![sign(MsgHeartbeatResponse as u32, leader)],
-            // A sole voter leads before its term is durable.
+            // Send heartbeats only once the term is durable, because a sole voter leads before that.
             Some(_)
                 if self.term_written.0 == term && self.writes.is_durable(self.term_written.1) =>
             {
@@ -173,12 +174,12 @@ impl<T> Core<T> {
     }
 }
 
-/// A node's Raft id. 0 means "nobody" in Raft, and is a node id in Kafka.
+/// A node's Raft id: its node id plus 1, because 0 is a valid node id in Kafka but means "none" in Raft.
 pub fn raft_id_of(node: BrokerId) -> u64 {
     u64::try_from(node.0).unwrap_or(0).saturating_add(1)
 }
 
-/// The node behind a Raft id. The upper half of the id tells the node's folders apart.
+/// The node id in a Raft id. The upper 32 bits distinguish the node's metadata directories.
 pub(crate) fn node_of(raft_id: u64) -> BrokerId {
     let node = (raft_id & u64::from(u32::MAX)).saturating_sub(1);
     BrokerId(i32::try_from(node).unwrap_or(i32::MAX))

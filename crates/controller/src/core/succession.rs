@@ -1,26 +1,26 @@
-//! How another node comes to lead sooner than by the usual timeout: the leader hands over before it stops, or
-//! its process is gone.
+//! Leader changes that do not wait for the election timeout: the leader hands over before it stops, or its process is
+//! known to be gone.
 
 use super::{Core, DiskHealth, node_of};
 use raft::StateRole;
 use std::cmp::Reverse;
 
-/// How often a node stands for election in a hurry. Afterwards it waits for its timeout as usual, because
-/// the others still hear the leader.
+/// The maximum number of early election attempts. After that, a node waits for its usual timeout, because the others
+/// evidently still hear the leader.
 const ATTEMPTS_MAX: usize = 5;
 
-/// What is left of the hurry.
+/// The state of the early election attempts.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Hurry {
     /// Ticks until this node stands for election.
     ticks: usize,
-    /// How often it still does so.
+    /// The number of attempts left.
     attempts: usize,
 }
 
 impl<T> Core<T> {
-    /// If this node leads, asks a voter with working disks and the longest log to lead instead.
-    /// Gives whether there is one.
+    /// If this node leads, transfers leadership to a voter with working disks and the longest log. Returns whether
+    /// there is a successor.
     pub fn hand_over(&mut self) -> bool {
         let raft = &self.node.raft;
         if raft.state != StateRole::Leader {
@@ -42,8 +42,8 @@ impl<T> Core<T> {
         true
     }
 
-    /// The process of another member is gone: its port refuses connections. If it led, this node and the
-    /// others need not wait until its lease has ended.
+    /// Reports that a member's process is gone, because its port refuses connections. If it was the leader, the
+    /// followers need not wait for its lease to expire.
     pub fn handle_gone(&mut self, member: u64) {
         let raft = &mut self.node.raft;
         let led = raft.leader_id != raft::INVALID_ID && node_of(raft.leader_id) == node_of(member);
@@ -65,7 +65,8 @@ impl<T> Core<T> {
         }
     }
 
-    /// Whether the crate `raft` survives an election now. A sole voter wins at once, and a winner's log must be durable.
+    /// Whether an election is safe for the crate `raft` now. A sole voter wins at once, and a winner's log must be
+    /// durable.
     pub(super) fn may_campaign(&self) -> bool {
         let raft = &self.node.raft;
         let is_durable = raft.raft_log.persisted == raft.raft_log.last_index();
@@ -77,7 +78,8 @@ impl<T> Core<T> {
         self.node.raft.promotable() && self.node.raft.prs().is_singleton()
     }
 
-    /// A sole voter needs no timeout. The crate `raft` ignores this while a committed change of the voters is not applied.
+    /// Elects a sole voter without a timeout. The crate `raft` ignores the campaign while a committed voter change is
+    /// not applied yet.
     pub(super) fn elect_sole_voter(&mut self) -> raft::Result<()> {
         let raft = &self.node.raft;
         let is_replaying = self.has_peers() && raft.raft_log.applied < raft.raft_log.committed;
@@ -100,12 +102,12 @@ impl<T> Core<T> {
             // This leader was removed from the voters.
             (StateRole::Leader, false) if raft.lead_transferee.is_none() => drop(self.hand_over()),
             (StateRole::Leader, _) => {}
-            // An observer would believe in a dead leader for ever.
+            // Otherwise an observer would follow a dead leader forever.
             (_, false) if is_due => raft.become_follower(raft.term, raft::INVALID_ID),
             (_, false) => {}
             (StateRole::Candidate | StateRole::PreCandidate, true) if is_due => {
                 raft.election_elapsed = 0;
-                // If it fails, the next timeout decides.
+                // If this fails, the next timeout retries.
                 let _ = self.node.campaign();
             }
             (_, true) => self.hurry_election(),
@@ -120,7 +122,7 @@ impl<T> Core<T> {
         } else if ticks > 1 {
             Some(Hurry { ticks: ticks - 1, attempts })
         } else {
-            // If it fails, the next attempt or the usual timeout decides.
+            // If this fails, the next attempt or the usual timeout retries.
             let _ = self.node.campaign();
             Some(Hurry { ticks: self.timeouts.draw_hurried(), attempts: attempts - 1 })
         };

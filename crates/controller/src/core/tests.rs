@@ -1,4 +1,4 @@
-//! Cores on a table: one voter by itself, and three that talk, on a clock that the test turns.
+//! Tests of the core without I/O: a single voter and a quorum of three, on a clock that the test advances.
 
 use super::*;
 use headwater_metadata::command::{
@@ -43,7 +43,7 @@ fn create(name: &str) -> Command {
     Command::CreateTopics(CreateTopics { topics, validate_only: false })
 }
 
-/// A core with a disk that keeps what it was told to persist.
+/// A core with a fake disk that stores its writes.
 struct Node {
     core: Core<u64>,
     options: CoreOptions,
@@ -70,7 +70,7 @@ impl Node {
         }
     }
 
-    /// Starts again from what was persisted.
+    /// Restarts from the persisted state.
     fn restart(self) -> Self {
         let (mark, image) = self.snapshot.clone();
         let restored = Restored {
@@ -101,7 +101,7 @@ impl Node {
         self.core.handle_command(ticket, command, &mut world);
     }
 
-    /// Carries out everything; gives what goes to peers.
+    /// Carries out all effects, and returns the messages for peers.
     fn work(&mut self) -> Vec<wire::RaftMessage> {
         let mut sent = Vec::new();
         loop {
@@ -256,7 +256,7 @@ fn a_leader_whose_process_is_gone_is_replaced_at_once() {
     quorum.tick(Timeouts::new(0, &QuorumTimeouts::default()).lease_ticks() - 1);
     let second = quorum.leader().expect("a leader before the first one's lease ends");
     assert_ne!(second, first);
-    // What is said of other members changes nothing.
+    // A report that a non-leader is gone changes nothing.
     let third = (1..=3).find(|&id| id != first && id != second).unwrap();
     quorum.node(third).core.handle_gone(first);
     quorum.node(second).core.handle_gone(first);
@@ -320,7 +320,7 @@ struct Quorum {
     cut_off: BTreeSet<u64>,
     /// Whether messages with entries are lost. Votes and heartbeats still arrive.
     loses_entries: bool,
-    /// How many were sent.
+    /// The number of snapshots sent.
     snapshots: usize,
 }
 
@@ -329,7 +329,7 @@ impl Quorum {
         Self::with_policy(&Policy::free())
     }
 
-    /// Voters that support the records with which members change.
+    /// A quorum that supports membership changes.
     fn changeable() -> Self {
         let features = vec![(VERSION_FEATURE.into(), headwater_metadata::version::SUPPORTED)];
         Self::with_policy(&Policy { features, ..Policy::free() })
@@ -342,7 +342,7 @@ impl Quorum {
         Self { nodes, cut_off: BTreeSet::new(), loses_entries: false, snapshots: 0 }
     }
 
-    /// Delivers until nobody says anything more.
+    /// Delivers messages until none are left.
     fn settle(&mut self) {
         loop {
             let mut messages = Vec::new();
@@ -358,7 +358,7 @@ impl Quorum {
             }
             for message in messages {
                 if let Some(wanted) = &message.snapshot {
-                    // The shell fetches it from the sender by the mark.
+                    // In production, the shell fetches the marked snapshot from the sender.
                     let (mark, image) = self.nodes[&message.from].snapshot.clone();
                     assert_eq!((mark.index, mark.term), (wanted.index, wanted.term));
                     self.snapshots += 1;
@@ -508,7 +508,7 @@ fn who_was_away_too_long_gets_a_snapshot() {
         |quorum: &mut Quorum, id| quorum.node(id).core.committed().to_records().collect::<Vec<_>>();
     assert!(quorum.node(away).core.committed().topic_named("after").is_some());
     assert_eq!(content(&mut quorum, away), content(&mut quorum, leader));
-    // What it was given is what it starts from.
+    // The node restarts from the snapshot that it received.
     let node = quorum.nodes.remove(&away).unwrap();
     let before: Vec<_> = node.core.committed().to_records().collect();
     let mut node = node.restart();
@@ -589,7 +589,7 @@ fn no_message_of_a_peer_can_bring_a_node_down() {
         }
     }
     assert!(refused > 1000, "{refused}");
-    // Whatever was let in is carried out without an abort.
+    // The accepted messages must be processed without an abort.
     for node in quorum.nodes.values_mut() {
         let mut effects = Vec::new();
         let _ = node.core.poll(&mut effects);
@@ -629,7 +629,7 @@ fn a_leader_cannot_commit_entries_that_a_follower_lacks() {
     assert_eq!(node.core.node.raft.raft_log.committed, last);
 }
 
-/// The largest number that is let in.
+/// The largest accepted index or term.
 const NUMBERS_END: u64 = 1 << 31;
 
 #[test]

@@ -1,7 +1,7 @@
-//! Election timeouts from a seed, so that a simulated quorum does the same twice.
+//! Seeded election timeouts, so that a simulated quorum is deterministic.
 //!
-//! The crate `raft` draws its own from the thread's generator whenever it changes its state; each
-//! one is overwritten through its setter before it can matter.
+//! The crate `raft` picks its own timeout from the thread's random generator at each state change. This module
+//! overwrites it through the setter before it can take effect.
 
 use headwater_types::SplitMix64;
 use raft::{RawNode, StateRole, Storage};
@@ -13,13 +13,14 @@ pub const TICK: Duration = Duration::from_millis(100);
 /// The `controller.quorum.*` timeouts. The defaults are Kafka's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct QuorumTimeouts {
-    /// `fetch.timeout.ms`: a voter without a leader stands for election after half of it to all of it.
+    /// `fetch.timeout.ms`: a voter that hears no leader starts an election after a time between half of this and all of
+    /// it.
     pub fetch: Duration,
     /// `election.timeout.ms`: how long a candidate waits for votes.
     pub election: Duration,
     /// `election.backoff.max.ms`: the longest random pause that a candidate adds.
     pub election_backoff_max: Duration,
-    /// `request.timeout.ms`: how long a node waits for an answer that needs no commit.
+    /// `request.timeout.ms`: how long a node waits for a response that needs no commit.
     pub request: Duration,
     /// `retry.backoff.ms`: the first pause before a node connects again.
     pub retry_backoff: Duration,
@@ -41,10 +42,10 @@ impl Default for QuorumTimeouts {
 /// The shortest lease of a leader, in ticks. It outlasts one lost heartbeat.
 const LEASE_TICKS_MIN: usize = 5;
 
-/// Timeouts are drawn from at least so many values, because voters with equal timeouts split their votes.
+/// The minimum number of distinct timeout values, because voters with equal timeouts split their votes.
 const SPREAD_TICKS_MIN: usize = 3;
 
-/// Leases of silence after which a member's process counts as gone.
+/// The number of lease periods of silence after which a member's process counts as gone.
 const GONE_LEASES: usize = 9;
 
 /// Ticks between two heartbeats of a leader.
@@ -52,15 +53,14 @@ pub(super) const HEARTBEAT_TICKS: usize = 2;
 
 const _: () = assert!(HEARTBEAT_TICKS * 2 < LEASE_TICKS_MIN);
 
-/// Ticks between two attempts of a node to be elected while the leader's process is known to be gone, at
-/// least and (not included) at most.
+/// The half-open range of ticks between election attempts while the leader's process is known to be gone.
 const HURRY_TICKS: (usize, usize) = (1, 5);
 
-/// Draws timeouts.
+/// Generates random election timeouts.
 #[derive(Debug)]
 pub(super) struct Timeouts {
     random: SplitMix64,
-    /// Ticks until a follower stands for election, at least and (not included) at most.
+    /// The half-open range of ticks until a follower starts an election.
     follower: (usize, usize),
     /// The same for a candidate.
     candidate: (usize, usize),
@@ -85,7 +85,7 @@ impl Timeouts {
         timeouts
     }
 
-    /// Puts the timeout in force; a new one where the term or the role changed.
+    /// Applies the current timeout to the Raft node. Picks a new one if the term or role has changed.
     pub(super) fn set<S: Storage>(&mut self, node: &mut RawNode<S>) {
         let now = (node.raft.term, node.raft.state);
         if now != self.drawn_for {
@@ -105,12 +105,12 @@ impl Timeouts {
         GONE_LEASES * self.lease_ticks()
     }
 
-    /// Whether the timeout in force has passed after so many ticks.
+    /// Whether the current timeout has expired after `ticks`.
     pub(super) fn has_passed(&self, ticks: usize) -> bool {
         ticks >= self.current
     }
 
-    /// The ticks until a node stands for election that knows that the leader is gone.
+    /// Picks the ticks until the next election attempt when the leader is known to be gone.
     pub(super) fn draw_hurried(&mut self) -> usize {
         self.draw_from(HURRY_TICKS)
     }

@@ -15,13 +15,13 @@ use raft::eraftpb::{ConfChange, ConfChangeType};
 /// Ticks of silence after which the leader forgets an observer that is only a controller: five minutes, as in Kafka.
 const OBSERVER_TICKS_MAX: usize = 3_000;
 
-/// The Raft id of a folder that has joined its quorum after the first start.
+/// The Raft id of a metadata directory that joined its quorum after the first start.
 pub(crate) fn raft_id_of_folder(node: BrokerId, folder: Uuid) -> u64 {
     let folder = crc32fast::hash(&folder.0).max(1);
     u64::from(folder) << 32 | raft_id_of(node)
 }
 
-/// Reads a change of the members from an entry, if the consensus library and the image can take it.
+/// Decodes a membership change from an entry, if it is valid for both the Raft library and the image.
 pub(super) fn decode(data: &[u8]) -> Option<(ConfChange, Option<MetadataRecord>)> {
     let VoterChange { kind, member, record } = VoterChange::decode(data).ok()?;
     let kinds =
@@ -46,7 +46,7 @@ fn is_about_member(record: &MetadataRecord) -> bool {
 }
 
 impl<T> Core<T> {
-    /// Proposes that an observer votes.
+    /// Proposes to promote an observer to a voter.
     pub(super) fn add_voter(&mut self, key: VoterKey) -> Result<(), CommandError> {
         let VoterKey { node, directory } = key;
         let invalid = |text| Err(CommandError::new(ErrorCode::InvalidRequest, text));
@@ -75,7 +75,7 @@ impl<T> Core<T> {
         self.set_member(ConfChangeType::AddNode, &MemberImage { vote: Vote::Wanted, ..member })
     }
 
-    /// Proposes that a voter only observes. If it is this leader, it hands over once the change is committed.
+    /// Proposes to demote a voter to an observer. If it is this leader, it hands over once the change is committed.
     pub(super) fn remove_voter(&mut self, key: VoterKey) -> Result<(), CommandError> {
         let VoterKey { node, directory } = key;
         let member = self.committed.member(node).cloned();
@@ -99,7 +99,7 @@ impl<T> Core<T> {
         }
     }
 
-    /// Proposes the next change that needs no request, if one is due.
+    /// Proposes the next automatic membership change, if one is due.
     pub(super) fn tend_members(&mut self) {
         if !self.can_change_members() {
             return;
@@ -108,7 +108,7 @@ impl<T> Core<T> {
         for member in image.members() {
             let id = member.raft_id;
             let proposed = if !self.is_member(id) {
-                // The folder that it replaces has left.
+                // The metadata directory that this member replaces has left the quorum.
                 self.set_member(ConfChangeType::AddLearnerNode, member)
             } else if self.votes(id) {
                 continue;
@@ -148,8 +148,8 @@ impl<T> Core<T> {
         self.node.raft.prs().iter().map(|(id, _)| *id).find(|id| node_of(*id) == node)
     }
 
-    /// Whether messages of a Raft id are taken. A node that lags does not know all members, so the name of the quorum
-    /// is proof enough where there is one.
+    /// Whether messages from a Raft id are accepted. A lagging node does not know all members, so a matching quorum
+    /// name is enough if one was agreed.
     pub(super) fn is_peer(&self, raft_id: u64) -> bool {
         self.is_member(raft_id) || (raft_id != 0 && self.agreed_cluster.is_some())
     }
@@ -166,15 +166,15 @@ impl<T> Core<T> {
             .is_some_and(|ticks| ticks < self.timeouts.lease_ticks())
     }
 
-    /// Whether most of the other voters live.
+    /// Whether a majority of the other voters is alive.
     pub(super) fn works_without(&self, raft_id: u64) -> bool {
         let voters = self.node.raft.prs().conf().voters().ids();
         let others: Vec<u64> = voters.iter().filter(|id| *id != raft_id).collect();
         others.iter().filter(|id| self.lives(**id)).count() * 2 > others.len()
     }
 
-    /// Whether this node leads and no change is under way. An earlier leader may have proposed one that this leader
-    /// lacks, so this leader's first entry must be committed, too.
+    /// Whether this node leads and no membership change is in flight. An earlier leader may have proposed one that this
+    /// leader lacks, so this leader's first entry must be committed too.
     pub(crate) fn can_change_members(&self) -> bool {
         let raft = &self.node.raft;
         self.is_active() && !raft.has_pending_conf() && raft.commit_to_current_term()

@@ -1,19 +1,19 @@
-//! The order of writes: one is under way at a time, and what Raft wants meanwhile becomes the next.
+//! Orders Raft's writes. One is in flight at a time, and all changes in the meantime form the next one.
 //!
-//! Raft asks for writes in numbered steps. A node with peers goes on while a write is being synced,
-//! so that a slow disk does not silence its heartbeats. Entries and votes of the steps in between are
-//! collected into one write, and their messages leave when that write is durable.
+//! Raft requests writes in numbered steps. A node with peers keeps running during a sync, so that a slow disk does not
+//! stop its heartbeats. The entries and votes of the steps in between are merged into one write, and their messages are
+//! sent when that write is durable.
 
 use super::Write;
 use crate::generated::controller as wire;
 
-/// Messages that may wait behind a write that hangs. Raft gets over the loss of the older ones.
+/// The maximum number of messages queued behind a hanging write. Raft tolerates the loss of the older ones.
 const MESSAGES_MAX: usize = 4_096;
 
-/// Writes under way and waiting.
+/// The in-flight write and the queued one.
 #[derive(Debug, Default)]
 pub(super) struct Writes {
-    /// The last Raft step that the write under way covers.
+    /// The last Raft step that the in-flight write covers.
     under_way: Option<u64>,
     /// The last Raft step that is durable.
     durable: u64,
@@ -22,14 +22,14 @@ pub(super) struct Writes {
     waiting_bytes: u64,
 }
 
-/// What Raft wants to be durable, up to one of its steps.
+/// The data that Raft needs persisted, up to one of its steps.
 #[derive(Debug)]
 pub(super) struct Step {
     /// Raft's number of the last step.
     pub(super) number: u64,
-    /// What is to be written; it may be nothing.
+    /// The data to write. It may be empty.
     pub(super) write: Write,
-    /// Messages that promise it and everything before.
+    /// The messages to send once this write and all earlier ones are durable.
     pub(super) then: Vec<wire::RaftMessage>,
 }
 
@@ -44,12 +44,12 @@ impl Writes {
         number <= self.durable
     }
 
-    /// Bytes of entries that wait behind the write under way.
+    /// The bytes of entries queued behind the in-flight write.
     pub(super) fn waiting_bytes(&self) -> u64 {
         self.waiting_bytes
     }
 
-    /// Adds a step behind all earlier ones.
+    /// Queues a step after all earlier ones.
     pub(super) fn push(&mut self, step: Step) {
         self.waiting_bytes +=
             step.write.entries.iter().map(|entry| entry.data.len() as u64).sum::<u64>();
@@ -65,7 +65,7 @@ impl Writes {
         }
     }
 
-    /// Gives the next step to be carried out, unless a write is under way.
+    /// Returns the next step to carry out, unless a write is in flight.
     pub(super) fn begin(&mut self) -> Option<Step> {
         if self.under_way.is_some() {
             return None;
@@ -80,7 +80,7 @@ impl Writes {
         Some(step)
     }
 
-    /// The write under way is durable. Gives the last step that it covers.
+    /// Marks the in-flight write as durable. Returns the last step that it covers.
     pub(super) fn complete(&mut self) -> Option<u64> {
         self.durable = self.under_way.take()?;
         Some(self.durable)
@@ -116,7 +116,7 @@ mod tests {
         assert_eq!(writes.begin().unwrap().number, 1);
         writes.push(step(2, 1, 3..6));
         assert_eq!(writes.waiting_bytes(), 3);
-        // Another leader replaces the end.
+        // A new leader overwrites the log's tail.
         writes.push(step(3, 2, 4..5));
         assert!(writes.begin().is_none(), "one at a time");
         assert_eq!(writes.complete(), Some(1));

@@ -1,4 +1,4 @@
-//! Fetches the snapshot that a leader has offered, piece by piece.
+//! Fetches the snapshot that a leader has offered, in chunks.
 
 use super::jobs::Job;
 use super::{DriveError, Driver, PieceJob, Surroundings};
@@ -6,14 +6,14 @@ use crate::core::SnapshotMark;
 use crate::generated::controller::{self as wire, SnapshotChunk, SnapshotRequest};
 use crate::storage::{IncomingSnapshot, Piece, PieceError, SnapshotSource};
 
-/// Ticks without a piece after which it is asked for again.
+/// Ticks without a chunk after which it is requested again.
 const PIECE_TICKS_MAX: usize = 5;
 
-/// Requests for the same piece after which the copy is given up. The leader offers it again.
+/// The number of requests for the same chunk after which the transfer is abandoned. The leader then repeats its offer.
 const ATTEMPTS_MAX: usize = 10;
 
 impl<T> Driver<T> {
-    /// Gives the work that reads a piece of a snapshot for a member that asks for it.
+    /// Returns the job that reads a requested snapshot chunk for another member.
     pub fn read_piece(&mut self, request: &SnapshotRequest) -> PieceJob {
         self.core.handle_snapshot_request(request.from);
         let mark = request.snapshot.clone().unwrap_or_default();
@@ -26,10 +26,10 @@ impl<T> Driver<T> {
         PieceJob { source: self.source.clone(), mark, position: request.position }
     }
 
-    /// Takes a piece of the snapshot that this node asked a member for.
+    /// Handles a snapshot chunk that this node requested from a member.
     ///
     /// # Errors
-    /// The controller cannot go on.
+    /// The error is fatal for the controller.
     pub fn take_piece(
         &mut self,
         from: u64,
@@ -43,24 +43,24 @@ impl<T> Driver<T> {
     }
 }
 
-/// The copy that is being made, if there is one. Only one is made at a time.
+/// The snapshot transfer in progress, if any. Only one runs at a time.
 #[derive(Debug, Default)]
 pub(super) struct Copying(Option<Copy>);
 
 #[derive(Debug)]
 struct Copy {
     from: u64,
-    /// Away while a piece is being written.
+    /// `None` while a job writes a chunk.
     incoming: Option<IncomingSnapshot>,
-    /// Since the last request.
+    /// Ticks since the last request.
     ticks: usize,
-    /// Requests since the last piece.
+    /// Requests since the last chunk arrived.
     attempts: usize,
 }
 
 impl Copying {
-    /// Begins to fetch a snapshot, or goes on if it is the one that is being fetched. Does nothing while a
-    /// piece is being written: the leader offers its snapshot again.
+    /// Starts to fetch a snapshot, or resumes if it is already being fetched. Does nothing while a chunk is being
+    /// written, because the leader will repeat its offer.
     pub(super) fn begin<T>(
         &mut self,
         me: &Me,
@@ -79,8 +79,7 @@ impl Copying {
         copy.ask(me, world);
     }
 
-    /// Takes a piece. Returns it with the snapshot that it must be written to, then
-    /// [`Copying::piece_taken`] goes on.
+    /// Accepts a chunk, and returns it with the snapshot to write it to. Call [`Copying::piece_taken`] after the write.
     pub(super) fn take(
         &mut self,
         from: u64,
@@ -88,12 +87,12 @@ impl Copying {
     ) -> Option<(IncomingSnapshot, Piece)> {
         let SnapshotChunk { position, data, total_bytes } = chunk;
         let copy = self.0.as_mut().filter(|copy| copy.from == from)?;
-        // A piece that is there already answers an earlier request; the later one is still under way.
+        // Ignore a duplicate chunk. It answers an earlier request, and the latest request is still in flight.
         let incoming = copy.incoming.take_if(|incoming| position >= incoming.position())?;
         Some((incoming, Piece { position, data, total_bytes }))
     }
 
-    /// A piece was written or refused. Returns the snapshot and its sender once all pieces are there.
+    /// Handles the result of writing a chunk. Returns the sender and the snapshot once it is complete.
     pub(super) fn piece_taken<T>(
         &mut self,
         me: &Me,
@@ -127,12 +126,12 @@ impl Copying {
         }
     }
 
-    /// Whether a piece should have come by now.
+    /// Whether the requested chunk is overdue.
     pub(super) fn is_late(&self) -> bool {
         self.0.as_ref().is_some_and(|copy| copy.incoming.is_some() && copy.ticks >= PIECE_TICKS_MAX)
     }
 
-    /// Asks again for a piece that does not come, or gives the copy up.
+    /// Requests an overdue chunk again, or abandons the transfer.
     pub(super) fn ask_again<T>(&mut self, me: &Me, world: &mut dyn Surroundings<Ticket = T>) {
         self.0.take_if(|copy| copy.attempts >= ATTEMPTS_MAX);
         if let Some(copy) = &mut self.0 {
@@ -141,7 +140,7 @@ impl Copying {
     }
 }
 
-/// How this node names itself to its peers.
+/// This node's identity in requests to its peers.
 #[derive(Debug)]
 pub(super) struct Me {
     pub(super) raft_id: u64,

@@ -10,27 +10,27 @@ use std::path::PathBuf;
 /// A controller did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
-    /// The folder cannot be used.
+    /// The metadata directory cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// The folder's record of its voters cannot be read.
+    /// The metadata directory's record of its voters cannot be read.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// The folder belongs to a larger quorum, and the node was started as the only voter.
+    /// The metadata directory belongs to a larger quorum, but the node was started as the only voter.
     #[error(
         "the metadata directory {} belongs to a quorum with nodes {}, and this node was started without \
          them: set controller.quorum.voters or controller.quorum.bootstrap.servers again", path.display(), list(others)
     )]
     OtherVoters {
-        /// The folder.
+        /// The metadata directory.
         path: PathBuf,
         /// The other voters.
         others: BTreeSet<BrokerId>,
     },
-    /// The disk is full: what says that this node leads cannot be written.
+    /// The disk is full, so this node cannot persist its election as leader.
     #[error("{0}")]
     Full(String),
-    /// What was found cannot be used.
+    /// The state on disk cannot be used.
     #[error(transparent)]
     Core(#[from] CoreError),
 }
@@ -38,10 +38,10 @@ pub enum OpenError {
 /// Why a running controller cannot go on.
 #[derive(Debug, thiserror::Error)]
 pub enum DriveError {
-    /// Something could not be written.
+    /// A write failed.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// What was committed cannot be applied.
+    /// A committed entry cannot be applied.
     #[error(transparent)]
     Core(#[from] CoreError),
 }

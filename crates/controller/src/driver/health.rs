@@ -1,23 +1,24 @@
-//! Whether this node does its part in the quorum, and the state of its disks.
+//! This node's readiness as a quorum member, and the health of its disks.
 
 use super::Driver;
 use crate::core::{DiskHealth, node_of};
 use headwater_metadata::image::Vote;
 
-/// Ticks for which the answer of another cluster's controller counts. They outlast that controller's restart.
+/// The ticks for which a response from another cluster's controller is remembered. This outlasts a restart of that
+/// controller.
 const STRANGER_TICKS: u32 = 100;
 
-/// The facts about readiness that only the other controllers can tell.
+/// The part of readiness that this node can only learn from other controllers.
 #[derive(Debug, Default)]
 pub(super) struct Standing {
     /// The last entry that an active controller had applied when it first confirmed this process.
     must_apply: Option<u64>,
-    /// The last meeting with a controller of another cluster in words, and the ticks for which it still counts.
+    /// A description of the last contact with another cluster's controller, and the ticks until it expires.
     stranger: Option<(String, u32)>,
 }
 
 impl Standing {
-    /// An active controller that has applied so many entries counts this node as a member.
+    /// Records that an active controller, at the applied index `applied`, has confirmed this node as a member.
     pub(super) fn confirm(&mut self, applied: u64) {
         self.must_apply.get_or_insert(applied);
     }
@@ -33,13 +34,13 @@ impl Standing {
 }
 
 impl<T> Driver<T> {
-    /// Takes the newest verdict on this node's disks. If they hang and those of the others work, this node loses the
-    /// lead of the quorum, and its broker is fenced.
+    /// Records the latest health of this node's disks. If they hang while the others' disks work, this node loses the
+    /// quorum's leadership, and its broker is fenced.
     pub fn note_disk(&mut self, health: DiskHealth) {
         self.core.note_disk(health);
     }
 
-    /// The reason why the quorum cannot count on this node, if there is one. It does not say whether there is a leader.
+    /// The reason why this node is not ready as a quorum member, if any. It does not say whether there is a leader.
     pub fn obstacle(&self) -> Option<&str> {
         if !self.has_peers() {
             return self

@@ -1,7 +1,8 @@
 //! How a running member finds its leader and stays known to it.
 //!
-//! In each term a member introduces itself to the controllers until the leader confirms it. So the leader learns of new
-//! nodes, folders, addresses and versions, and the member learns of controllers that its own metadata lacks.
+//! In each term, a member introduces itself to the controllers until the leader confirms it. So the leader learns of
+//! new nodes, metadata directories, addresses and versions, and the member learns of controllers that its own metadata
+//! lacks.
 
 use super::Driver;
 use super::health::Standing;
@@ -23,25 +24,25 @@ pub(super) struct Introductions {
     pub(super) standing: Standing,
     /// The last term whose leader has confirmed this node.
     confirmed: Option<u64>,
-    /// Answers in a row that say that this node does not belong here.
+    /// The number of consecutive responses that reject this node as a member.
     refusals: usize,
     /// Heartbeats in a row that commit entries which this node lacks.
     heartbeats_ahead: usize,
-    /// Whether the log says that a controller of another cluster answers.
+    /// Whether a response from another cluster's controller has been logged.
     told_stranger: bool,
 }
 
 /// `host:port` of the controllers.
 #[derive(Debug, Default)]
 pub(super) struct Addresses {
-    /// From the newest metadata that any node has shown, and the last entry of that metadata.
+    /// The addresses in the newest metadata that any node has reported, and that metadata's last index.
     recorded: (BTreeMap<BrokerId, String>, u64),
-    /// From the nodes themselves. Each counts until the metadata changes the node's address.
+    /// The addresses that the nodes reported themselves. Each is valid until the metadata changes the node's address.
     told: BTreeMap<BrokerId, String>,
 }
 
 impl Addresses {
-    /// Takes the addresses of this node's own metadata.
+    /// Updates the addresses from this node's own metadata.
     pub(super) fn follow(&mut self, image: &Image) {
         let controllers =
             image.members().filter_map(|one| Some((one.node, one.endpoint.as_ref()?.address())));
@@ -55,8 +56,8 @@ impl Addresses {
         }
     }
 
-    /// Takes the addresses of a report. The sender's own replaces a known one only if it `is_trusted`, because the
-    /// sender may run on a copied folder.
+    /// Updates the addresses from a report. The sender's own address replaces a known one only if `is_trusted`, because
+    /// the sender may run on a copied metadata directory.
     fn learn(&mut self, report: &Report, is_trusted: bool) {
         self.record(report.view.controllers.clone(), report.view.applied);
         let is_known =
@@ -77,11 +78,12 @@ impl<T> Driver<T> {
         recorded.0.iter().chain(told).map(|(node, address)| (*node, address.clone())).collect()
     }
 
-    /// The report that this node has to send to all controllers, if it has to. To be asked every second tick. Their
-    /// answers go to [`Driver::take_report`].
+    /// The report that this node must send to all controllers, if any. Call this every second tick, and pass the
+    /// responses to [`Driver::take_report`].
     pub fn question(&self) -> Option<Report> {
         let is_settled = match self.core.leadership() {
-            // Without peers it may have begun a cluster beside the one that its settings name.
+            // A leader without peers keeps asking, because it may have formed a separate cluster from the one in its
+            // settings.
             (_, Some(leader)) if leader == self.raft_id => self.has_peers(),
             (term, leader) => leader.is_some() && self.introductions.confirmed == Some(term),
         };
@@ -96,8 +98,8 @@ impl<T> Driver<T> {
         Some(Report { view, ..self.introductions.own.clone()? })
     }
 
-    /// Answers a node that introduces itself. A leader also takes the next step that makes the node a member, and
-    /// [`Driver::work`] carries it out. A driver from [`Driver::open`] has no answer.
+    /// Responds to a node that introduces itself. A leader also proposes the next step towards the node's membership,
+    /// which [`Driver::work`] carries out. A driver from [`Driver::open`] returns `None`.
     pub fn answer_to(&mut self, asking: &Report) -> Option<Report> {
         let mut answer = self.report()?;
         let own = answer.quorum()?;
@@ -106,7 +108,8 @@ impl<T> Driver<T> {
             None => asking.profile.cluster_id.as_ref().is_none_or(|id| *id == own.cluster_id),
         };
         let Some(raft_id) = asking.raft_id().filter(|_| belongs) else {
-            // The node may be a voter when the answer arrives, and would take one without a refusal for its confirmation.
+            // Tell the node to wait. It may be a voter when the response arrives, and would mistake a response without
+            // a rejection for its confirmation.
             let is_early = belongs && answer.leads();
             answer.refusal = is_early
                 .then(|| Refusal::Wait("the first start is not over on this node".to_owned()));
@@ -140,7 +143,7 @@ impl<T> Driver<T> {
         }
     }
 
-    /// Takes a controller's answer to [`Driver::question`]. If it excludes this node, [`Driver::work`] fails.
+    /// Handles a controller's response to [`Driver::question`]. If it excludes this node, [`Driver::work`] fails.
     pub fn take_report(&mut self, answer: Report) {
         let own = self.introductions.own.as_ref().and_then(Report::quorum).cloned();
         let (Some(own), Some(theirs)) = (own, answer.quorum()) else { return };
@@ -181,7 +184,7 @@ impl<T> Driver<T> {
         is_same
     }
 
-    /// A controller of another quorum answers. This node gives way if that quorum works and its own does not.
+    /// Handles a response from another quorum's controller. This node stops if that quorum works and its own does not.
     fn meet_stranger(&mut self, own: &VoterSet, theirs: &VoterSet, answer: &Report) {
         if theirs.cluster_id == own.cluster_id && theirs.recovered_term != own.recovered_term {
             return;
@@ -218,8 +221,8 @@ impl Introductions {
         Self { own, addresses, ..Self::default() }
     }
 
-    /// Notices a folder that has gone back in time. It has forgotten entries and perhaps votes, so it must not vote.
-    /// A single message proves nothing, because it may be malformed.
+    /// Detects a metadata directory that was rolled back. It has lost entries and perhaps votes, so this node must not
+    /// vote. A single message proves nothing, because it may be malformed.
     pub(super) fn note_heartbeat(&mut self, outcome: &Result<(), MessageError>) {
         match outcome {
             Ok(()) => self.heartbeats_ahead = 0,

@@ -1,7 +1,6 @@
 //! Disk work of a member of a larger quorum, which may run on another thread.
 //!
-//! The folder travels with the work. So nothing else can be written to it meanwhile, and the type
-//! system says so.
+//! A job takes ownership of the storage, so the type system prevents other writes to the metadata directory meanwhile.
 
 use crate::core::{SnapshotMark, Write};
 use crate::generated::controller::{RaftMessage, SnapshotChunk};
@@ -13,12 +12,12 @@ use headwater_log::DiskError;
 use headwater_metadata::image::Image;
 use std::sync::Arc;
 
-/// Disk work that may take long. What [`DiskJob::run`] returns goes to
+/// Disk work that may take long. Pass the result of [`DiskJob::run`] to
 /// [`Driver::job_ended`](super::Driver::job_ended).
 #[derive(Debug)]
 pub struct DiskJob(pub(super) Job);
 
-/// The end of a [`DiskJob`].
+/// The result of a [`DiskJob`].
 #[derive(Debug)]
 pub struct EndedJob(pub(super) Ended);
 
@@ -29,8 +28,7 @@ impl DiskJob {
     }
 }
 
-/// Reads a piece of a snapshot for another member. It needs nothing that the driver changes, so it may
-/// run on any thread.
+/// Reads a snapshot chunk for another member. It uses no mutable state of the driver, so it may run on any thread.
 #[derive(Debug)]
 pub struct PieceJob {
     pub(super) source: SnapshotSource,
@@ -39,7 +37,7 @@ pub struct PieceJob {
 }
 
 impl PieceJob {
-    /// Reads the piece on the calling thread.
+    /// Reads the chunk on the calling thread.
     ///
     /// # Errors
     /// This node no longer has the snapshot, or cannot read it. The leader will offer another one.
@@ -55,11 +53,11 @@ pub(super) enum Job {
     Write { storage: Box<Storage>, write: Pending, now_ms: i64 },
     /// Prepares the log for a snapshot.
     Prepare { storage: Box<Storage>, mark: SnapshotMark, image: Arc<Image>, now_ms: i64 },
-    /// Deletes what a new snapshot has replaced.
+    /// Deletes the files that a new snapshot has made obsolete.
     Prune { storage: Box<Storage>, written: WrittenSnapshot, keep_from: u64, now_ms: i64 },
-    /// Writes a piece of a peer's snapshot.
+    /// Writes a chunk of a peer's snapshot.
     TakePiece(IncomingSnapshot, Piece),
-    /// Checks a snapshot of a peer, of which all pieces have come.
+    /// Verifies a fully received snapshot of a peer.
     Receive(IncomingSnapshot),
 }
 
@@ -72,7 +70,7 @@ pub(super) enum Ended {
     Received(Result<ReceivedSnapshot, StorageError>),
 }
 
-/// A write and the messages that promise it.
+/// A write, and the messages to send once it is durable.
 #[derive(Debug)]
 pub(super) struct Pending {
     pub(super) write: Write,

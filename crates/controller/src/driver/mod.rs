@@ -1,9 +1,9 @@
-//! Core and storage put together, without a thread, a clock or chance. Commands, messages and the ends
-//! of disk work go in; [`Surroundings`] are asked for everything else. One write covers all commands
-//! that have come, then all are answered. The shell's thread runs a driver, and so does the simulator.
+//! Combines the core and the storage, without a thread, a clock or randomness. Its inputs are commands, messages and
+//! the results of disk jobs, and it calls [`Surroundings`] for everything else. One write covers all pending commands,
+//! which then get their responses. The shell's thread runs a driver, and so does the simulator.
 //!
-//! A lone voter writes on the calling thread. A member of a larger quorum gives its writes away, and
-//! goes on to send heartbeats while the disk works.
+//! A sole voter writes on the calling thread. A member of a larger quorum hands its writes to another thread, and keeps
+//! sending heartbeats meanwhile.
 
 mod copying;
 mod errors;
@@ -51,24 +51,24 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Partitions of an image whose snapshot takes a few milliseconds.
+/// The maximum number of partitions for writing a snapshot inline. Such a snapshot takes a few milliseconds.
 const SNAPSHOT_INLINE_PARTITIONS: usize = 5_000;
 
-/// Commands that may wait until they can be decided.
+/// The maximum number of deferred commands.
 const DEFERRED_MAX: usize = 1_000;
 
-/// What a controller is started with.
+/// The startup options of a controller.
 #[derive(Clone)]
 pub struct ControllerOptions {
-    /// All files go through it.
+    /// The disk for all file access.
     pub disk: Arc<dyn Disk>,
-    /// The log folder in which the metadata partition lies (`metadata.log.dir`).
+    /// The log directory that holds the metadata partition (`metadata.log.dir`).
     pub log_folder: PathBuf,
     /// This node.
     pub node: BrokerId,
-    /// What the first leader of a new cluster does first.
+    /// The first command of a new cluster's first leader.
     pub initialize: InitializeCluster,
-    /// The rules of decisions.
+    /// The policy for deciding commands.
     pub policy: Policy,
     /// When a snapshot is due.
     pub snapshot_every: SnapshotEvery,
@@ -83,12 +83,12 @@ impl std::fmt::Debug for ControllerOptions {
     }
 }
 
-/// A node's place in the quorum.
+/// A node's identity and settings as a quorum member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Membership {
-    /// The node's Raft id, not 0. It belongs to one folder and is never given to another.
+    /// The node's Raft id, never 0. It belongs to one metadata directory and is never reused.
     pub raft_id: u64,
-    /// The first voters of the quorum. A snapshot names those of its own time.
+    /// The initial voters of the quorum. A snapshot lists the voters at its own position.
     pub voters: Vec<u64>,
     /// The report with which the node introduces itself. A lone voter without a listener has none.
     pub report: Option<Report>,
@@ -104,39 +104,40 @@ impl Membership {
     }
 }
 
-/// A controller with its folder. `T` names the callers who wait for answers.
+/// A controller with its storage. `T` identifies the callers that wait for responses.
 pub struct Driver<T> {
     core: Core<T>,
     raft_id: u64,
     effects: Vec<Effect<T>>,
-    /// The folder. It is away while another thread works on it, and lost when that has failed.
+    /// The metadata directory's storage. It is `None` while a job owns it, and stays `None` if that job fails.
     storage: Option<Box<Storage>>,
-    /// The next write: it waits for the folder, or for room.
+    /// The next write. It waits for the storage, or for disk space.
     write_due: Option<Pending>,
-    /// Why there is no room for the write.
+    /// The error message if the disk is too full for the write.
     full: Option<String>,
-    /// Whether the surroundings know that commands wait for room.
+    /// Whether the surroundings were notified that commands wait for disk space.
     told_stalled: bool,
-    /// A snapshot that is to be written, once the folder is here.
+    /// A snapshot to write once the storage is available.
     snapshot_due: Option<(SnapshotMark, Arc<Image>)>,
     /// A snapshot that is durable, and the entry up to which the log can be deleted for it.
     prune_due: Option<(WrittenSnapshot, u64)>,
-    /// A snapshot has found the folder unusable. That ends the controller, because its log lies in the same folder.
+    /// A fatal storage error from a snapshot. It stops the controller, because the log is in the same directory.
     failure: Option<StorageError>,
-    /// A snapshot of a peer, which the folder does not list yet.
+    /// A peer's snapshot that the storage has not registered yet.
     received: Option<WrittenSnapshot>,
     source: SnapshotSource,
     copying: Copying,
-    /// The member from which a snapshot came that is being checked.
+    /// The sender of the snapshot that is being verified.
     checking: Option<u64>,
-    /// Of brokers. A node that decides alone keeps none, because its own broker is the only one.
+    /// The brokers' sessions. A single node keeps none, because its own broker is the only one.
     sessions: Option<Sessions>,
-    /// Commands that wait. A broker leaves in-sync sets when a new active controller knows which other brokers live.
-    /// A change of the voters waits for the one before.
+    /// Deferred commands. A command that removes a broker from ISRs waits until a new active controller knows which
+    /// other brokers are alive. A voter change waits for the previous one.
     deferred: Vec<(T, Command)>,
     introductions: Introductions,
     rivals: Rivals,
-    /// The disk and the metadata folder, for a last note while a job may have the storage.
+    /// The disk and the metadata directory's path, to record a rival's term before stopping, even while a job owns the
+    /// storage.
     home: (Arc<dyn Disk>, PathBuf),
 }
 
@@ -147,12 +148,11 @@ impl<T> std::fmt::Debug for Driver<T> {
 }
 
 impl<T> Driver<T> {
-    /// Opens the folder of the only voter and replays it. The voter elects itself on the way: when this
-    /// returns, everything that was there is committed and told. `seed` is what election timeouts come
-    /// from.
+    /// Opens and replays the metadata directory of a sole voter, which elects itself. When this returns, all stored
+    /// entries are committed and published. `seed` is the seed for election timeouts.
     ///
     /// # Errors
-    /// The folder cannot be used, belongs to a quorum with other voters, or is full.
+    /// The metadata directory cannot be used, belongs to a quorum with other voters, or is full.
     pub fn open(
         options: ControllerOptions,
         seed: u64,
@@ -191,11 +191,10 @@ impl<T> Driver<T> {
         )
     }
 
-    /// Opens the folder of a member of a quorum. With other voters there is no leader yet when this
-    /// returns.
+    /// Opens the metadata directory of a quorum member. With other voters, there is no leader yet when this returns.
     ///
     /// # Errors
-    /// The folder cannot be used, or is full.
+    /// The metadata directory cannot be used, or is full.
     pub fn open_member(
         options: ControllerOptions,
         membership: Membership,
@@ -224,7 +223,7 @@ impl<T> Driver<T> {
             snapshot_every: options.snapshot_every,
         };
         if restored.snapshot.index > 0 {
-            // What the snapshot holds is committed, and nothing will say so again.
+            // Publish the snapshot's image here, because it is committed and the core will not publish it.
             let empty = Image::default();
             let image = Arc::new(restored.image.clone());
             let delta = Arc::new(headwater_metadata::image::delta(&empty, &image));
@@ -232,7 +231,8 @@ impl<T> Driver<T> {
         }
         let home = (options.disk, storage.folder().to_owned());
         let mut rivals = Rivals::new(report.as_ref(), &restored.snapshot);
-        // After a jump past another survivor, the snapshot does not tell where the log had ended.
+        // If the recovery jumped past another recovered quorum's term, the old log end cannot be derived from the
+        // snapshot.
         rivals.recovered_from.take_if(|_| !matches!(rival_term(&*home.0, &home.1), Ok(0)));
         let mut core = Core::with_timeouts(core_options, restored, &timeouts)?;
         if let Some(set) = report.as_ref().and_then(Report::quorum) {
@@ -276,7 +276,7 @@ impl<T> Driver<T> {
         }
     }
 
-    /// Takes a command in; [`Driver::work`] carries it out, with others that came.
+    /// Accepts a command. [`Driver::work`] carries it out together with the other pending ones.
     pub fn take(&mut self, ticket: T, command: &Command, world: &mut dyn Surroundings<Ticket = T>) {
         let must_wait = match command {
             Command::AddVoter(_) | Command::RemoveVoter(_) => {
@@ -295,11 +295,11 @@ impl<T> Driver<T> {
         self.core.handle_command(ticket, command, &mut Environment { now_ms, ids: &mut ids });
     }
 
-    /// Takes the dead out of in-sync sets before a living broker leaves them. Otherwise a set could end with dead
-    /// brokers alone, for example after a power cut of all machines from which one does not come back. Then
-    /// nobody could lead, although the living have all records.
+    /// Fences dead brokers before a live broker leaves its ISRs. Otherwise an ISR could end up with only dead brokers,
+    /// for example if all machines lose power and one does not return. Then no replica could lead, although the live
+    /// ones have all records.
     ///
-    /// `false` if it is too early: this node has just become the active controller.
+    /// Returns `false` if it is too early to tell, because this node has just become the active controller.
     fn fence_the_dead(&mut self, leaving: BrokerId) -> bool {
         let Some(sessions) = self.sessions.as_ref().filter(|_| self.core.is_active()) else {
             return true;
@@ -317,7 +317,8 @@ impl<T> Driver<T> {
         }
     }
 
-    /// Has brokers fenced that send no heartbeat for so many ticks. Without this call no broker is fenced.
+    /// Enables sessions: a broker is fenced if it sends no heartbeat for `timeout_ticks`. Without this call, no broker
+    /// is fenced.
     pub fn keep_sessions(&mut self, timeout_ticks: u32) {
         self.sessions = Some(Sessions::new(timeout_ticks));
     }
@@ -350,7 +351,7 @@ impl<T> Driver<T> {
                 continue;
             }
             match death {
-                // It has said that it stops.
+                // No warning, because the broker has announced its shutdown.
                 _ if known.in_controlled_shutdown => {}
                 Death::Silent => {
                     tracing::warn!(%broker, "a broker is fenced: its session has ended")
@@ -363,8 +364,8 @@ impl<T> Driver<T> {
         }
     }
 
-    /// Changes a broker's state, unless another incarnation of the broker is about to be registered. Gives
-    /// whether that has proposed anything new.
+    /// Changes a broker's state, unless another incarnation of the broker is about to be registered. Returns whether it
+    /// proposed a new entry.
     fn change_state(&mut self, known: &BrokerImage, change: BrokerStateChange) -> bool {
         let (broker, broker_epoch) = (known.id, known.epoch);
         let command = ChangeBrokerState { broker, broker_epoch, change };
@@ -373,7 +374,7 @@ impl<T> Driver<T> {
         self.metrics().log_end > before
     }
 
-    /// A broker says that it lives. Gives the broker's state; [`Driver::work`] carries out what follows.
+    /// Handles a broker heartbeat, and returns the broker's state. [`Driver::work`] carries out the effects.
     ///
     /// # Errors
     /// This node is not the active controller, or another incarnation of the broker has registered.
@@ -396,8 +397,8 @@ impl<T> Driver<T> {
         }
     }
 
-    /// If this node leads, asks another member to lead instead, and gives whether there is one.
-    /// [`Driver::work`] and the messages of the members carry it out.
+    /// If this node leads, starts a leadership transfer, and returns whether there is a successor. [`Driver::work`] and
+    /// the members' messages complete it.
     pub fn hand_over(&mut self) -> bool {
         self.core.hand_over()
     }
@@ -410,10 +411,10 @@ impl<T> Driver<T> {
         }
     }
 
-    /// Takes a message of a peer in; [`Driver::work`] carries out what follows from it.
+    /// Handles a peer's message. [`Driver::work`] carries out the effects.
     ///
     /// # Errors
-    /// The message is refused, and has changed nothing.
+    /// The message is rejected, and the state is unchanged.
     pub fn receive(
         &mut self,
         message: RaftMessage,
@@ -440,22 +441,22 @@ impl<T> Driver<T> {
     }
 
     fn heard(&mut self, member: u64) {
-        // A peer can name any sender, and the notes must stay bounded.
+        // Track only members, because a peer can claim any sender id and memory must stay bounded.
         if let Some(sessions) = self.sessions.as_mut().filter(|_| self.core.is_member(member)) {
             sessions.heard(node_of(member));
         }
     }
 
-    /// How this node names itself to its peers.
+    /// This node's identity in requests to its peers.
     fn me(&self) -> Me {
         let cluster_id = self.core.cluster_id().unwrap_or_default().to_owned();
         Me { raft_id: self.raft_id, cluster_id }
     }
 
-    /// Carries out what the core wants, until it wants nothing more.
+    /// Carries out the core's effects until none are left.
     ///
     /// # Errors
-    /// The controller cannot go on.
+    /// The error is fatal for the controller.
     pub fn work(&mut self, world: &mut dyn Surroundings<Ticket = T>) -> Result<(), DriveError> {
         if let Some(reason) = self.introductions.failure.take() {
             if let Some(term) = self.rivals.met_term {
@@ -512,7 +513,7 @@ impl<T> Driver<T> {
         Ok(())
     }
 
-    /// Begins the next work on the folder, if the folder is here and there is any.
+    /// Starts the next pending disk job, if the storage is available.
     fn use_folder(&mut self, world: &mut dyn Surroundings<Ticket = T>) -> Result<(), DriveError> {
         let Some(mut storage) = self.storage.take() else { return Ok(()) };
         if let Some(written) = self.received.take() {
@@ -533,7 +534,7 @@ impl<T> Driver<T> {
         self.start(job, world)
     }
 
-    /// Runs disk work: at once for a lone voter, else where the surroundings want it.
+    /// Runs a disk job: inline for a sole voter, otherwise through the surroundings.
     fn start(
         &mut self,
         job: Job,
@@ -548,7 +549,7 @@ impl<T> Driver<T> {
         }
     }
 
-    /// Disk work that the surroundings ran has ended; [`Driver::work`] carries out what follows.
+    /// Handles the result of a disk job that the surroundings ran. [`Driver::work`] carries out the effects.
     ///
     /// # Errors
     /// The controller cannot go on, because the disk has failed.
@@ -606,7 +607,7 @@ impl<T> Driver<T> {
         Ok(())
     }
 
-    /// A snapshot of a peer was checked, and is durable if it was good.
+    /// Handles the result of verifying a peer's snapshot. A valid snapshot is durable by now.
     fn received(
         &mut self,
         outcome: Result<ReceivedSnapshot, StorageError>,
@@ -629,15 +630,15 @@ impl<T> Driver<T> {
         }
     }
 
-    /// Why commands wait, if they do: the disk is full. [`Driver::retry`] tries again.
+    /// The error message if commands are stalled by a full disk. [`Driver::retry`] tries again.
     pub fn stalled(&self) -> Option<&str> {
         self.full.as_deref()
     }
 
-    /// Tries again to write what there was no room for.
+    /// Retries the write that failed on a full disk.
     ///
     /// # Errors
-    /// The controller cannot go on.
+    /// The error is fatal for the controller.
     pub fn retry(&mut self, world: &mut dyn Surroundings<Ticket = T>) -> Result<(), DriveError> {
         self.full = None;
         self.work(world)
@@ -648,7 +649,7 @@ impl<T> Driver<T> {
         self.core.request_snapshot();
     }
 
-    /// Writes a snapshot: a small one of a lone voter at once, all others elsewhere.
+    /// Writes a snapshot. A sole voter writes a small one inline, and all others go to the surroundings.
     fn write_snapshot(
         &mut self,
         prepared: Result<SnapshotJob, StorageError>,
@@ -665,8 +666,8 @@ impl<T> Driver<T> {
         }
     }
 
-    /// The outcome of a snapshot that was written elsewhere. The log goes on without one that failed, unless
-    /// a sync failed or the folder is gone. Call [`Driver::work`] afterwards.
+    /// Handles the result of a snapshot job. After a failure, the log continues without the snapshot, unless a sync
+    /// failed or the metadata directory is gone. Call [`Driver::work`] afterwards.
     pub fn snapshot_ended(&mut self, outcome: Result<WrittenSnapshot, StorageError>, now_ms: i64) {
         let written = match outcome {
             Ok(written) => written,
@@ -688,7 +689,7 @@ impl<T> Driver<T> {
     }
 
     fn snapshot_failed(&mut self, error: StorageError) {
-        // The log grows until the next one.
+        // The log keeps growing until the next snapshot.
         tracing::warn!(%error, "a metadata snapshot was not written");
         self.core.handle_snapshot_failed();
         if error.is_final() {
@@ -696,12 +697,12 @@ impl<T> Driver<T> {
         }
     }
 
-    /// What is committed now.
+    /// The current committed image.
     pub fn image(&self) -> &Arc<Image> {
         self.core.committed()
     }
 
-    /// Whether there are other voters or learners: then time matters.
+    /// Whether there are other voters or learners. If so, the driver needs ticks.
     pub fn has_peers(&self) -> bool {
         self.core.has_peers()
     }
@@ -731,27 +732,27 @@ impl<T> Driver<T> {
         self.core.cluster_id().unwrap_or_default()
     }
 
-    /// Whether another thread works on the folder. Its end must come in before the driver is closed.
+    /// Whether a job on another thread owns the storage. The driver must get that job's result before it is closed.
     pub fn is_folder_away(&self) -> bool {
         self.storage.is_none()
     }
 
-    /// Ends cleanly.
+    /// Closes the storage cleanly.
     ///
     /// # Errors
-    /// Something cannot be written; the next start checks the log as after a crash.
+    /// A write failed. The next start checks the log as after a crash.
     pub fn close(&mut self) -> Result<(), StorageError> {
         self.storage.as_mut().map_or(Ok(()), |storage| storage.close())
     }
 
-    /// Gives back everybody who waits: the controller ends without an answer for them.
+    /// Returns the tickets of all pending commands, when the controller stops without responding to them.
     pub fn give_up(&mut self) -> impl Iterator<Item = T> {
         let deferred = std::mem::take(&mut self.deferred);
         deferred.into_iter().map(|(ticket, _)| ticket).chain(self.core.give_up())
     }
 }
 
-/// The broker that a command takes out of in-sync sets although it lives.
+/// The live broker that a command removes from its ISRs, if any.
 fn departing(command: &Command) -> Option<BrokerId> {
     match command {
         Command::RegisterBroker(registration)

@@ -1,4 +1,4 @@
-//! Opens the metadata folder for a start, and refuses one with which the node must not vote.
+//! Opens the metadata directory at startup, and rejects it if the node must not vote with it.
 
 use super::{ControllerOptions, Membership, OpenError};
 use crate::core::{CoreError, Restored};

@@ -1,13 +1,14 @@
 //! Decides which node stops when a recovered quorum meets the former one.
 //!
-//! The two must not serve side by side. A former quorum with a leader has not lost its majority, so it goes on, and the
-//! survivor stops. Otherwise the former member stops. No node changes its log: the operator chooses the metadata that stays.
+//! The two must not serve side by side. If the former quorum has a leader, it has not lost its majority, so it
+//! continues and the recovered node (the survivor) stops. Otherwise the former member stops. No node changes its log:
+//! the operator chooses which metadata to keep.
 
 use crate::core::SnapshotMark;
 use crate::first_start::{Report, View, VoterSet};
 use crate::recovery::EPOCH_JUMP;
 
-/// Ticks for which a former member waits for an election before it gives way: ten seconds.
+/// Ticks for which a former member waits for an election before it stops: ten seconds.
 const LEADERLESS_TICKS_MAX: usize = 100;
 
 const JUMP: u64 = EPOCH_JUMP.unsigned_abs() as u64;
@@ -22,14 +23,14 @@ pub(super) struct LogEnd {
     pub(super) index: u64,
 }
 
-/// How another node's report has come.
+/// Whether another node's report arrived as a request or as a response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Came {
     AsQuestion,
     AsAnswer,
 }
 
-/// A member's state for such a meeting.
+/// A member's state for resolving a conflict between a recovered quorum and the former one.
 #[derive(Debug, Default)]
 pub(super) struct Rivals {
     /// The end of this node's log before it was recovered. It is known if the node started from the recovery's snapshot.
@@ -38,7 +39,7 @@ pub(super) struct Rivals {
     pub(super) met_term: Option<u64>,
     has_had_leader: bool,
     leaderless_ticks: usize,
-    /// Whether the log says that a rival runs.
+    /// Whether the conflict with a running rival quorum has been logged.
     told: bool,
 }
 
@@ -59,7 +60,7 @@ impl Rivals {
             if has_leader { 0 } else { self.leaderless_ticks.saturating_add(1) };
     }
 
-    /// Tells a former member how far this node had come in their common quorum.
+    /// Adds this node's log end from before the recovery to a response for a former member.
     pub(super) fn answer_former(&self, asking: &Report, answer: &mut Report) {
         if let Some(LogEnd { term, index }) = self.recovered_from
             && replaces(answer, asking).is_some()
@@ -68,7 +69,7 @@ impl Rivals {
         }
     }
 
-    /// Why this node must stop after it has seen another node's report, if it must.
+    /// Checks another node's report, and returns the reason if this node must stop.
     pub(super) fn meet(
         &mut self,
         own: &Report,
@@ -78,13 +79,14 @@ impl Rivals {
     ) -> Option<String> {
         if let Some(reason) = refusal_of_survivor(own, other) {
             if own.view.members.len() <= 1 {
-                // A node without peers keeps asking, and only its own settings lead to an answer.
+                // Stop only on a response. A node without peers keeps sending requests, and only to the controllers in
+                // its own settings.
                 return (came == Came::AsAnswer).then_some(reason);
             }
         } else {
             let (recovered, former) = replaces(other, own)?;
             self.met_term = self.met_term.max(Some(recovered.recovered_term));
-            // A node that starts waits for the survivor's answer, because only that shows which metadata is newer.
+            // A starting node waits for the survivor's response, because only that shows which metadata is newer.
             let is_survivor = recovered.voters.iter().any(|voter| voter.node == other.node);
             let is_starting = !self.has_had_leader && came == Came::AsAnswer && is_survivor;
             if !works(&own.view) {

@@ -1,4 +1,4 @@
-//! What a driver asks of the program around it.
+//! The interface from a driver to its host program.
 
 use super::jobs::{DiskJob, EndedJob};
 use crate::core::Committed;
@@ -6,11 +6,11 @@ use crate::generated::controller::{RaftMessage, SnapshotRequest};
 use crate::storage::SnapshotJob;
 use headwater_metadata::command::{CommandError, CommandReply};
 
-/// What a driver asks of the program around it.
+/// The services that a driver needs from its host program.
 ///
-/// The functions with a default are asked only where the quorum has other members.
+/// The methods with a default are called only if the quorum has other members.
 pub trait Surroundings {
-    /// Names the caller of a command, who waits for its answer.
+    /// Identifies the caller that waits for a command's response.
     type Ticket;
 
     /// The wall clock, in ms since 1970.
@@ -19,14 +19,14 @@ pub trait Surroundings {
     /// 16 random bytes.
     fn random_id(&mut self) -> [u8; 16];
 
-    /// Metadata is committed; comes before any answer that speaks of it.
+    /// Publishes committed metadata. It is called before any response that depends on that metadata.
     fn committed(&mut self, committed: &Committed);
 
-    /// A command is answered.
+    /// Delivers a command's response.
     fn answer(&mut self, ticket: Self::Ticket, outcome: Result<CommandReply, CommandError>);
 
-    /// The disk has no room for a write, for this reason, so commands wait; or `None`: there is room
-    /// again. Comes before the answer of a command that has waited.
+    /// Reports that a full disk stalls commands, with the reason, or with `None` that there is space again. It is
+    /// called before the response to a stalled command.
     fn stalled(&mut self, reason: Option<&str>);
 
     /// Writes a large snapshot, which would hold up every command: on another thread, if there is one.
@@ -38,20 +38,20 @@ pub trait Surroundings {
         drop(message);
     }
 
-    /// Asks a member for a piece of a snapshot. The piece goes to
-    /// [`Driver::take_piece`](super::Driver::take_piece). Both may be lost.
+    /// Requests a snapshot chunk from a member. Pass the chunk to [`Driver::take_piece`](super::Driver::take_piece).
+    /// The request and the response may be lost.
     fn fetch(&mut self, from: u64, request: SnapshotRequest) {
         let _ = (from, request);
     }
 
-    /// A member has sent a snapshot, or a piece of one, that cannot be right.
+    /// Reports that a member has sent an invalid snapshot or chunk.
     fn snapshot_refused(&mut self, problem: &str) {
         tracing::warn!(problem, "a metadata snapshot of a peer was refused");
     }
 
-    /// Runs disk work: on another thread, so that heartbeats go on meanwhile. The end of the work goes
-    /// to [`Driver::job_ended`](super::Driver::job_ended). An implementation that runs it at once
-    /// returns the end instead, as the default does.
+    /// Runs a disk job on another thread, so that heartbeats continue meanwhile. Pass its result to
+    /// [`Driver::job_ended`](super::Driver::job_ended). An implementation that runs the job inline returns the result
+    /// instead, as the default does.
     fn run(&mut self, job: DiskJob) -> Option<EndedJob> {
         Some(job.run())
     }

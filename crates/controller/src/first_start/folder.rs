@@ -1,4 +1,4 @@
-//! The metadata folder at a first start: finds its record, or begins one.
+//! The metadata directory at a first start: loads its record, or creates one.
 
 use super::{FolderRecord, RecordError, Stage, Voter, VoterSet};
 use crate::core::{CoreError, raft_id_of};
@@ -8,30 +8,30 @@ use headwater_types::{BrokerId, Uuid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The folder of the metadata partition, before a driver opens it.
+/// The directory of the metadata partition, before a driver opens it.
 #[derive(Debug)]
 pub struct VoterFolder {
     disk: Arc<dyn Disk>,
     path: PathBuf,
 }
 
-/// A folder cannot take part in a first start.
+/// The reason why a metadata directory cannot take part in a first start.
 #[derive(Debug, thiserror::Error)]
 pub enum FolderError {
     /// Its record cannot be used.
     #[error(transparent)]
     Record(#[from] RecordError),
-    /// The file of its votes cannot be used.
+    /// Its Raft state file cannot be used.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// It has votes, and no record of the voters that they belong to.
+    /// It has a Raft state, but no record of its voter set.
     #[error(
         "the metadata directory {} has lost its file voter-set, or belongs to another node.id: move it away, and this \
          node copies the metadata from the others",
         path.display()
     )]
     VotersUnknown {
-        /// The folder.
+        /// The metadata directory.
         path: PathBuf,
     },
     /// Its log cannot be read.
@@ -43,12 +43,12 @@ pub enum FolderError {
 }
 
 impl VoterFolder {
-    /// Opens the metadata folder within a log folder. `new` gives the folder's id and the cluster id that
-    /// its node proposes; they are used where the folder has no record yet. The folder of a node that was alone
-    /// becomes the first voter of a quorum that can grow.
+    /// Opens the metadata directory within a log directory. `new` holds the directory id and the proposed cluster id,
+    /// which are used if the directory has no record yet. The directory of a former single node becomes the first voter
+    /// of a quorum that can grow.
     ///
     /// # Errors
-    /// The record or the votes are damaged or missing, or the disk fails.
+    /// The record or the Raft state is damaged or missing, or the disk fails.
     pub fn open(
         disk: Arc<dyn Disk>,
         log_folder: &Path,
@@ -77,7 +77,8 @@ impl VoterFolder {
             }
             _ => {}
         }
-        // Also with a record, because the last process may have been killed before it synced the record's name.
+        // Do this even if a record exists, because the last process may have been killed before it synced the record's
+        // directory entry.
         create_folder_durably(&**disk, path)?;
         if let Some(record) = record {
             return Ok((voter_folder, record));
@@ -88,8 +89,8 @@ impl VoterFolder {
         Ok((voter_folder, record))
     }
 
-    /// The id of the cluster that a node has decided alone in this folder. `None` if the log is empty, because a start
-    /// was interrupted.
+    /// The id of the single-node cluster stored in this directory. `None` if the log is empty because a start was
+    /// interrupted.
     fn cluster_of_one(
         &self,
         log_folder: &Path,
@@ -110,15 +111,15 @@ impl VoterFolder {
         }
     }
 
-    /// Whether the folder was recovered, and has committed nothing since.
+    /// Whether the metadata directory was recovered, and has committed nothing since.
     #[cfg(feature = "net")]
     pub(crate) fn is_newly_recovered(&self, set: &VoterSet) -> Result<bool, FolderError> {
         Ok(set.recovered_term > 0
             && crate::storage::ends_with_snapshot(&*self.disk, &self.path, set.recovered_term)?)
     }
 
-    /// Writes a record durably. Before the folder may vote, the file of its votes is there, so that a
-    /// later start notices when that file is lost.
+    /// Writes a record durably. The Raft state file is created before the node may vote, so that a later start notices
+    /// if that file is lost.
     ///
     /// # Errors
     /// The disk fails.
@@ -169,11 +170,11 @@ mod tests {
         let folder = Path::new("/data/__cluster_metadata-0");
         disk.create_folder(Path::new("/data")).unwrap();
         disk.create_folder(folder).unwrap();
-        // A single node opened its folder, and power failed before it wrote anything.
+        // A single node opened its metadata directory, and power failed before it wrote anything.
         disk.open(&folder.join("raft-state"), OpenMode::Create).unwrap();
         assert_eq!(open(&disk, 1).unwrap().1.stage, Stage::Empty);
         begin_votes(&disk, folder).unwrap();
-        // Power failed between the two writes with which a folder joins.
+        // Power failed between the two writes that join a quorum.
         let (_, record) = open(&disk, 2).unwrap();
         assert_eq!((record.folder, record.stage), (Uuid([1; 16]), Stage::Empty));
     }

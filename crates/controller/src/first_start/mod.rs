@@ -1,22 +1,21 @@
-//! The first start of a quorum: which folders become its voters.
+//! The first start of a quorum, which decides the metadata directories that become its voters.
 //!
-//! A voter that lost its disk has forgotten its votes, so it must never vote again. But its folder looks
-//! like those of a first start: all are empty. Therefore nodes agree on the folders before the first
-//! vote, as in a two-phase commit:
+//! A voter that lost its disk has forgotten its votes, so it must never vote again. But its empty directory looks like
+//! one at a first start. Therefore the nodes agree on the directories before the first vote, as in a two-phase commit:
 //!
-//! 1. Each metadata folder has an id, which is drawn and written down when the folder is first used.
-//! 2. A node asks every listed voter for its record. When no listed voter has a cluster yet, the node
-//!    writes down the set of all folder ids: it is *prepared*.
-//! 3. When every voter of the set is prepared for the same set, the node writes that down, and votes.
+//! 1. Each metadata directory gets a random id, which is stored when the directory is first used.
+//! 2. A node asks every listed voter for its record. If no listed voter has a cluster yet, the node stores the set of
+//!    all directory ids. It is then *prepared*.
+//! 3. When every voter of the set is prepared for the same set, the node stores the set as committed, and may vote.
 //!
-//! If the settings list addresses instead of voters, the nodes at these addresses are the listed voters. Any other
-//! folder takes no part in this. It waits until the leader of an existing quorum has added it.
+//! If the settings list addresses instead of voters, the nodes at these addresses are the listed voters. Any other node
+//! takes no part in this. It waits until the leader of an existing quorum has added it.
 //!
-//! A folder is prepared for one set at most. So two sets that are both complete share no folder, and a
-//! second cluster can only begin after every disk of the first one was replaced.
+//! A directory is prepared for at most one set. So two complete sets share no directory, and a second cluster can only
+//! form after every disk of the first one was replaced.
 //!
-//! [`FirstStart`] does no I/O. It names the record that must be written, and does not use it before
-//! [`FirstStart::written`].
+//! [`FirstStart`] does no I/O. It returns the record to write, and does not use it until [`FirstStart::written`] is
+//! called.
 
 mod folder;
 mod record;
@@ -38,9 +37,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The nodes with which a node may begin a new cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FirstVoters {
-    /// These nodes and itself: `controller.quorum.voters`.
+    /// These nodes and this node itself: `controller.quorum.voters`.
     Nodes(BTreeSet<BrokerId>),
-    /// The nodes at these addresses, if it is one of them: `controller.quorum.bootstrap.servers`.
+    /// The nodes at these addresses, if this node is one of them: `controller.quorum.bootstrap.servers`.
     At(BTreeSet<String>),
     /// The node only joins a cluster that exists.
     None,
@@ -53,7 +52,7 @@ pub enum Next {
     Write(FolderRecord),
     /// Votes in this set, now and after every restart.
     Vote(VoterSet),
-    /// Asks the listed voters again, because of these.
+    /// Asks the listed voters again. The map has the reason for waiting on each.
     Wait(BTreeMap<BrokerId, Obstacle>),
 }
 
@@ -66,28 +65,28 @@ pub enum Obstacle {
     /// Its configuration lists other voters.
     #[error("its controller.quorum.voters lists {}", list(.0))]
     OtherList(BTreeSet<BrokerId>),
-    /// It has a cluster, and this node's empty folder is no voter of it.
+    /// It already belongs to a cluster, and this node's empty directory is not a voter there.
     #[error("it belongs to cluster {0:?} already, whose active controller has to add this node")]
     HasCluster(String),
-    /// It has not written the set down yet.
+    /// It has not stored the voter set yet.
     #[error("it is not ready yet")]
     NotReady,
-    /// Its folder is not the one that it began the first start with.
+    /// Its metadata directory was replaced during the first start.
     #[error("its metadata directory was replaced during the first start; {ADVICE}")]
     Replaced,
-    /// It is prepared to vote together with other folders.
+    /// It is prepared for a different set of directories.
     #[error("it is prepared for metadata directories that have been replaced since; {ADVICE}")]
     OtherSet,
 }
 
-/// The way out when a folder was replaced before the first start has ended.
+/// The advice if a metadata directory was replaced before the first start completed.
 const ADVICE: &str = "once every voter answers and none of them belongs to a cluster, remove the metadata \
                       directories of all voters and start again";
 
 const ONLY_JOINS: &str =
     "this node only joins a cluster that exists, and no active controller answers";
 
-/// Nodes as an error names them.
+/// Formats node ids for an error message.
 pub(crate) fn list(nodes: &BTreeSet<BrokerId>) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
@@ -96,16 +95,16 @@ pub(crate) fn list(nodes: &BTreeSet<BrokerId>) -> String {
 #[derive(Clone, Debug)]
 pub struct FirstStart {
     node: BrokerId,
-    /// Empty while this node would begin no cluster.
+    /// The initial voters. Empty while this node would not form a cluster.
     listed: BTreeSet<BrokerId>,
     /// The addresses of the first voters, and the node that has answered at each.
     addresses: BTreeMap<String, Option<BrokerId>>,
-    /// The addresses at which another node with the id of this one has answered.
+    /// The addresses at which another node with this node's id has responded.
     namesakes: BTreeSet<String>,
-    /// Whether a single address leads to this machine alone.
+    /// Whether the only bootstrap address is known to resolve to this machine alone.
     is_address_local: bool,
     profile: Profile,
-    /// The leader's last refusal, and how often in a row it has come.
+    /// The leader's last rejection, and the number of consecutive times it was received.
     refusal: Option<(Refusal, usize)>,
     record: FolderRecord,
     /// The newest report of each other voter.
@@ -113,12 +112,12 @@ pub struct FirstStart {
 }
 
 impl FirstStart {
-    /// Goes on from what the folder's record says. `listed` are the voters of the configuration.
+    /// Resumes from the metadata directory's record. `listed` are the configured voters.
     pub fn new(node: BrokerId, listed: BTreeSet<BrokerId>, record: FolderRecord) -> Self {
         Self::with_profile(node, FirstVoters::Nodes(listed), record, Profile::default())
     }
 
-    /// The same for a node with any settings.
+    /// Like `new`, with any kind of initial voters and an explicit profile.
     pub fn with_profile(
         node: BrokerId,
         first: FirstVoters,
@@ -160,7 +159,7 @@ impl FirstStart {
         Report { listed, ..Report::new(self.node, self.record.clone(), self.profile.clone()) }
     }
 
-    /// This node's place in the quorum of [`Next::Vote`].
+    /// This node's membership in the quorum of [`Next::Vote`].
     pub fn membership(&self, set: &VoterSet) -> Membership {
         Membership { report: Some(self.report()), ..set.membership(self.node, self.record.folder) }
     }
@@ -176,8 +175,8 @@ impl FirstStart {
         self.listed.iter().copied().filter(|&node| node != self.node)
     }
 
-    /// Takes the answer of a voter in. It must answer a question that was asked later than the one
-    /// before, or an old report could replace a newer one.
+    /// Handles a voter's response. The caller must pass responses in request order, or an old report could replace a
+    /// newer one.
     pub fn take(&mut self, report: Report) {
         if report.leads() {
             let same =
@@ -191,14 +190,15 @@ impl FirstStart {
         }
     }
 
-    /// The only address of [`FirstVoters::At`] leads to this machine alone, although this node advertises another one.
+    /// Declares that the only address of [`FirstVoters::At`] resolves to this machine alone, although this node
+    /// advertises another one.
     pub fn trust_single_address(&mut self) {
         self.is_address_local = true;
     }
 
-    /// [`FirstStart::take`] for an answer from a known address.
+    /// Like [`FirstStart::take`], for a response from a known address.
     pub fn take_from(&mut self, address: &str, report: Report) {
-        // A single address may be a name for several nodes, and each of them could reach itself by it.
+        // A single address may resolve to several nodes, and each of them could reach itself through it.
         let is_unique = self.addresses.len() > 1
             || self.is_address_local
             || self.profile.endpoint.as_ref().map(Endpoint::address).as_deref() == Some(address);
@@ -217,7 +217,7 @@ impl FirstStart {
         self.take(report);
     }
 
-    /// Why this node must give up, if it must. To be asked before [`FirstStart::next`] is carried out.
+    /// The reason why this node must give up, if any. Check it before carrying out [`FirstStart::next`].
     pub fn failure(&self) -> Option<String> {
         if let Some((Refusal::Unfit(reason), _) | (Refusal::InUse(reason), REFUSALS_MAX..)) =
             &self.refusal
@@ -239,12 +239,12 @@ impl FirstStart {
         ))
     }
 
-    /// Why this node waits, in words. `obstacles` are those of [`Next::Wait`].
+    /// Explains why this node waits. `obstacles` are those of [`Next::Wait`].
     pub fn describe(&self, obstacles: &BTreeMap<BrokerId, Obstacle>) -> String {
         self.describe_with(obstacles, &BTreeMap::new())
     }
 
-    /// The same, with the reason for each address that this node has not reached.
+    /// Like `describe`, with the reason for each address that this node has not reached.
     pub(crate) fn describe_with(
         &self,
         obstacles: &BTreeMap<BrokerId, Obstacle>,
@@ -286,14 +286,14 @@ impl FirstStart {
         }
     }
 
-    /// A record of [`Next::Write`] is durable.
+    /// Reports that the record of [`Next::Write`] is durable.
     pub fn written(&mut self, record: FolderRecord) {
         debug_assert_eq!(record.folder, self.record.folder);
         debug_assert!(self.record.stage.may_become(&record.stage));
         self.record = record;
     }
 
-    /// Says what to do next.
+    /// Returns the next step.
     pub fn next(&self) -> Next {
         if let (Stage::Empty, Some(set)) = (&self.record.stage, self.joined()) {
             let cluster_id = set.cluster_id.clone();
@@ -323,14 +323,14 @@ impl FirstStart {
         }
     }
 
-    /// The first voters of the quorum that has taken this node's new folder in, if one has.
+    /// The initial voters of the quorum that has admitted this node's new metadata directory, if any.
     fn joined(&self) -> Option<VoterSet> {
         let own = raft_id_of_folder(self.node, self.record.folder);
         let mut quorums = self.reports.values().filter(|report| report.view.members.contains(&own));
         quorums.find_map(Report::quorum).cloned()
     }
 
-    /// The set that follows from what is known. All nodes that know the same propose the same.
+    /// The voter set derived from the reports so far. Nodes with the same reports propose the same set.
     fn proposal(&self) -> VoterSet {
         let own = self.report();
         let all: BTreeMap<_, _> = self
@@ -368,7 +368,7 @@ impl FirstStart {
     fn obstacles_to_commit(&self, set: &VoterSet) -> BTreeMap<BrokerId, Obstacle> {
         let is_committed = |report: &Report| matches!(&report.record.stage, Stage::Committed(theirs) if theirs == set);
         if self.reports.values().any(is_committed) {
-            // That voter has seen that all were prepared.
+            // A voter commits only after it has seen that all were prepared.
             return BTreeMap::new();
         }
         let others = set.voters.iter().filter(|voter| voter.node != self.node);

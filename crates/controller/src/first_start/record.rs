@@ -1,4 +1,4 @@
-//! What a metadata folder knows of its own place in a quorum, and the file that keeps it.
+//! A metadata directory's record of its quorum membership, and the file that stores it.
 
 use super::{Profile, Report};
 use crate::core::{MEMBERS_MAX, QuorumTimeouts, raft_id_of, raft_id_of_folder};
@@ -8,7 +8,7 @@ use headwater_log::{Disk, DiskError, read_whole, write_whole_durably};
 use headwater_types::{BrokerId, Uuid};
 use std::path::{Path, PathBuf};
 
-/// Name of the file, in the folder of the metadata partition.
+/// The file name, in the directory of the metadata partition.
 const FILE: &str = "voter-set";
 
 /// First bytes of the file; the last one is the format's version.
@@ -17,15 +17,15 @@ const MAGIC: [u8; 8] = *b"HWVOTE\0\x01";
 /// Bytes of a cluster id.
 const CLUSTER_ID_BYTES_MAX: usize = 1_000;
 
-/// Bytes of the file: two cluster ids and every voter's node and folder.
+/// The maximum file size: two cluster ids, and every voter's node id and directory id.
 const FILE_BYTES_MAX: u64 = 4_096 + (MEMBERS_MAX as u64) * 20;
 
-/// A folder that may vote, and the node that it belongs to.
+/// A metadata directory that may vote, and the node that it belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Voter {
     /// The node.
     pub node: BrokerId,
-    /// The id of its metadata folder.
+    /// The id of its metadata directory.
     pub folder: Uuid,
 }
 
@@ -34,15 +34,14 @@ pub struct Voter {
 pub struct VoterSet {
     /// The cluster's id, as the first voter proposed it.
     pub cluster_id: String,
-    /// In the order of their nodes, each node once.
+    /// Sorted by node id, without duplicates.
     pub voters: Vec<Voter>,
     /// The term with which `headwater quorum recover` began this quorum; 0 after a first start.
     pub recovered_term: u64,
 }
 
 impl VoterSet {
-    /// The place of a node in the quorum that began with this set. Its metadata folder may have taken the place of a
-    /// lost one.
+    /// A node's membership in the quorum that began with this set. Its metadata directory may have replaced a lost one.
     pub fn membership(&self, node: BrokerId, folder: Uuid) -> Membership {
         let voters = self.voters.iter().map(|voter| raft_id_of(voter.node)).collect();
         let stage = Stage::Committed(self.clone());
@@ -71,7 +70,7 @@ impl VoterSet {
     }
 }
 
-/// How far the first start of a folder has come.
+/// A metadata directory's progress through the first start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
     /// It belongs to no cluster.
@@ -86,7 +85,7 @@ impl Stage {
     /// Whether one stage may follow another.
     pub(super) fn may_become(&self, next: &Self) -> bool {
         match (self, next) {
-            // The quorum has taken a new folder in, or all begin together.
+            // Either all voters prepare together, or an existing quorum has admitted a new directory.
             (Self::Empty, Self::Prepared(_) | Self::Committed(_)) => true,
             (Self::Prepared(before), Self::Committed(after)) => before == after,
             _ => false,
@@ -94,24 +93,24 @@ impl Stage {
     }
 }
 
-/// What a metadata folder knows of itself.
+/// The identity and first-start state of a metadata directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FolderRecord {
-    /// Drawn when the folder was first used.
+    /// A random id, generated when the directory was first used.
     pub folder: Uuid,
     /// The id that its node proposes for a new cluster.
     pub cluster_id: String,
-    /// Its place.
+    /// Its progress through the first start.
     pub stage: Stage,
 }
 
-/// The record of a folder cannot be used.
+/// A metadata directory's record cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum RecordError {
     /// It cannot be read or written.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// Its content makes no sense.
+    /// Its content is corrupt.
     #[error(
         "{} is damaged: this node cannot know whether it may vote; remove its metadata directory and let it \
          join as a new voter", path.display()
@@ -123,7 +122,7 @@ pub enum RecordError {
 }
 
 impl FolderRecord {
-    /// Reads the record of a folder; `None` where there is none.
+    /// Reads a metadata directory's record; `None` if there is none.
     ///
     /// # Errors
     /// It is damaged or cannot be read.
@@ -136,7 +135,7 @@ impl FolderRecord {
     /// Writes the record durably.
     ///
     /// # Errors
-    /// It cannot be written; the one before may still be there.
+    /// The write failed. The previous record may still be there.
     pub fn save(&self, disk: &dyn Disk, folder: &Path) -> Result<(), RecordError> {
         Ok(write_whole_durably(disk, &folder.join(FILE), &self.encode())?)
     }
@@ -169,7 +168,7 @@ impl FolderRecord {
         body.freeze()
     }
 
-    /// Reads a record; `None` where the bytes are none.
+    /// Decodes a record; `None` if the bytes are invalid.
     pub fn decode(mut bytes: Bytes) -> Option<Self> {
         let mut crc = bytes.split_off(bytes.len().checked_sub(4)?);
         if crc32fast::hash(&bytes) != crc.get_u32() || bytes.len() < MAGIC.len() {

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Bytes of a profile, an address, a cluster id or a reason.
 const FIELD_BYTES_MAX: usize = 2_000;
 
-/// A node gives up after so many answers in a row that say that its node id is in use: about five seconds.
+/// A node gives up after this many consecutive responses saying that its node id is in use: about five seconds.
 pub(crate) const REFUSALS_MAX: usize = 25;
 
 /// A node's report about itself and its quorum.
@@ -23,20 +23,20 @@ pub struct Report {
     pub node: BrokerId,
     /// The voters with which it would begin a cluster, itself included. Empty if it would not, or does not know them yet.
     pub listed: BTreeSet<BrokerId>,
-    /// The record of its folder.
+    /// The record of its metadata directory.
     pub record: FolderRecord,
     /// Its settings.
     pub profile: Profile,
     /// Its quorum; empty before its first start is over.
     pub view: View,
-    /// In a leader's answer: why the asking node is not confirmed as a member.
+    /// In a leader's response: the reason why the requesting node is not confirmed as a member.
     pub refusal: Option<Refusal>,
 }
 
 /// The settings of a node that matter to its quorum.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Profile {
-    /// The `directory.id` of `metadata.log.dir`. If it is zero, the id of the metadata folder stands in.
+    /// The `directory.id` of `metadata.log.dir`. If it is zero, the metadata directory's own id is used.
     pub directory: DirectoryId,
     /// Where others reach its controller.
     pub endpoint: Option<Endpoint>,
@@ -46,12 +46,12 @@ pub struct Profile {
     pub vote: Vote,
     /// The highest level of `headwater.version` that it supports.
     pub version_max: i16,
-    /// The cluster that its log folders name, or else its `cluster.id`. The node joins no other.
+    /// The cluster id in its log directories, or else its `cluster.id`. The node joins no other cluster.
     pub cluster_id: Option<String>,
 }
 
 impl Default for Profile {
-    /// A broker and voter that tells no address.
+    /// A broker and voter without an advertised address.
     fn default() -> Self {
         Self {
             directory: DirectoryId::ZERO,
@@ -92,7 +92,7 @@ impl Report {
         }
     }
 
-    /// A report that only asks for the other side's. It has no Raft id, so no controller acts on it.
+    /// A report that is sent only to get the peer's report. It has no Raft id, so no controller acts on it.
     #[cfg(feature = "net")]
     pub(crate) fn anonymous() -> Self {
         let (node, folder) = (BrokerId(0), DirectoryId::ZERO);
@@ -107,8 +107,8 @@ impl Report {
         )
     }
 
-    /// The Raft id that the folder has or will have as a member of a quorum that exists. `None` if it is about to
-    /// begin one.
+    /// The Raft id that the metadata directory has, or will have, in an existing quorum. `None` if it is about to form
+    /// a new one.
     pub fn raft_id(&self) -> Option<u64> {
         match &self.record.stage {
             Stage::Empty => Some(raft_id_of_folder(self.node, self.record.folder)),
@@ -143,7 +143,7 @@ impl Report {
         self.to_wire().encode_to_vec()
     }
 
-    /// Reads a report; `None` if the bytes are none.
+    /// Decodes a report; `None` if the bytes are invalid.
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         Self::from_wire(VoterReport::decode(bytes).ok()?)
     }

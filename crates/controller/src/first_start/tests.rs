@@ -1,4 +1,4 @@
-//! First starts with restarts, replaced disks and late answers, in every order that a seed draws.
+//! First starts with restarts, replaced disks and late responses, in seeded random order.
 
 use super::*;
 use headwater_log::{Disk, MemoryDisk};
@@ -15,10 +15,10 @@ fn empty(random: &mut SplitMix64) -> FolderRecord {
 struct Nodes {
     random: SplitMix64,
     nodes: Vec<FirstStart>,
-    /// Answers on their way: to whom, in which life, and the number of the question.
+    /// Responses in flight: the recipient, its incarnation, the request number and the report.
     answers: Vec<(usize, u64, u64, Report)>,
     lives: Vec<u64>,
-    /// Numbers of questions, and the last one answered by each node to each node.
+    /// The request counter, followed by the last answered request for each pair of nodes.
     questions: u64,
     answered: BTreeMap<(usize, BrokerId), u64>,
     /// Every set that ever had a voter.
@@ -53,7 +53,7 @@ impl Nodes {
         self.answers.push((from, self.lives[from], self.questions, self.nodes[to].report()));
     }
 
-    /// Hands some answer over, if its question is newer than the last one answered.
+    /// Delivers a response, if its request is newer than the last one answered.
     fn answer(&mut self, which: usize) {
         let (to, life, question, report) = self.answers.swap_remove(which);
         let last = self.answered.entry((to, report.node)).or_default();
@@ -81,7 +81,7 @@ impl Nodes {
         self.check();
     }
 
-    /// Nodes that vote belong to one cluster, and to a set that names their folder.
+    /// Asserts that all voting nodes belong to one cluster, and to a set that lists their directory.
     fn check(&mut self) {
         let voting = self.nodes.iter().filter_map(|node| match node.next() {
             Next::Vote(set) => Some((node.node, node.record.folder, set)),
@@ -119,7 +119,7 @@ impl Nodes {
         self.check();
     }
 
-    /// Everybody asks everybody, without a fault.
+    /// Lets all nodes exchange reports without faults.
     fn settle(&mut self) {
         self.answers.clear();
         for _ in 0..4 {
@@ -192,7 +192,7 @@ fn a_node_names_the_voters_that_it_waits_for() {
     let obstacle = wait(&nodes.nodes[0])[&BrokerId(1)].to_string();
     assert_eq!(obstacle, "its controller.quorum.voters lists 0, 1");
 
-    // A voter that returns with an empty folder is no voter.
+    // A voter that returns with an empty directory is no longer a voter.
     nodes.settle();
     let record = empty(&mut nodes.random);
     nodes.restart(2, record);
@@ -239,7 +239,7 @@ fn a_voter_that_knows_more_is_no_obstacle() {
     reports.iter().for_each(|report| nodes[0].take(report.clone()));
     let Next::Write(prepared) = nodes[0].next() else { panic!("all have answered") };
     nodes[0].written(prepared);
-    // The second node has heard of the first one alone.
+    // The second node has heard only from the first.
     let report = nodes[0].report();
     nodes[1].take(report);
     let silent = BTreeMap::from([(BrokerId(2), Obstacle::Silent)]);
@@ -278,7 +278,8 @@ fn a_new_folder_waits_until_the_quorum_has_taken_it_in() {
     assert_eq!(node.next(), Next::Vote(set));
 }
 
-/// Lets nodes with bootstrap servers ask each other. `at` gives the node that one reaches at an address.
+/// Lets nodes with bootstrap servers exchange reports. `at` maps a calling node and an address to the node that it
+/// reaches.
 fn first_voters(lists: &[&str], at: impl Fn(usize, char) -> usize) -> Vec<Option<usize>> {
     let mut random = SplitMix64::new(1);
     let node = |(node, list): (i32, &&str)| {

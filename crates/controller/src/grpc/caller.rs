@@ -24,8 +24,8 @@ pub(crate) struct Credentials {
 }
 
 impl Credentials {
-    /// The settings to try at an address. Several are tried only if the metadata does not know the address yet, because
-    /// a stranger on the way could make the safest one fail.
+    /// The security settings to try at an address. Several are tried only if the metadata does not have the address
+    /// yet, because a man in the middle could make the safest one fail.
     pub(super) fn for_address(&self, address: &str) -> Vec<Security> {
         let image = self.metadata.as_ref().map(|newest| newest()).unwrap_or_default();
         let recorded = image
@@ -94,7 +94,7 @@ async fn log_in(streams: &mut Streams, security: &Security) -> io::Result<Option
     Ok(lifetime_ms.ok().map(Duration::from_millis))
 }
 
-/// A transport that has one socket to give.
+/// A transport that hands out one already connected socket.
 struct Opened(Mutex<Option<TcpStream>>);
 
 impl Transport for Opened {

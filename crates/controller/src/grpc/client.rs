@@ -1,4 +1,4 @@
-//! The side that calls.
+//! The gRPC client.
 
 use super::{
     CommandRequest, CommandResponse, FollowRequest, HeartbeatRequest, HeartbeatResponse,
@@ -18,27 +18,28 @@ use tonic::{Status, Streaming};
 /// How long connecting may take.
 pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often a silent connection is asked whether it lives.
+/// The interval of keep-alive pings on an idle connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 
-/// How long the answer may take. Then the connection ends, and with it all that waits for an answer.
+/// The timeout of a keep-alive ping. After it, the connection closes and all its pending calls fail.
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-// By then another controller leads (an election takes up to 2 s), and calls must go there.
+// A dead connection must close within 3 s. By then another controller leads (an election takes up to 2 s), and calls
+// must go there.
 const _: () = assert!(KEEP_ALIVE.as_millis() + KEEP_ALIVE_TIMEOUT.as_millis() <= 3_000);
 
-/// Another controller of the cluster. It connects when it is first used, and again when it must.
+/// A client for another controller of the cluster. It connects on first use, and reconnects when needed.
 #[derive(Clone, Debug)]
 pub struct Peer {
     quorum: QuorumClient<Channel>,
     /// For heartbeats of brokers.
     sessions: ClusterClient<Channel>,
-    /// Has a connection of its own. A connection carries a limited number of calls at a time, and commands may
-    /// wait for long.
+    /// The client for commands. It has its own connection, because a connection carries a limited number of concurrent
+    /// calls, and commands may wait for long.
     cluster: ClusterClient<Channel>,
 }
 
-/// The messages of one stream as they are handed in.
+/// A stream of the messages sent into a channel.
 struct Messages(mpsc::Receiver<RaftMessage>);
 
 impl Stream for Messages {
@@ -55,7 +56,7 @@ impl Peer {
     ///
     /// # Errors
     ///
-    /// It is no address.
+    /// The address is invalid.
     pub fn new(address: String) -> Result<Self, tonic::transport::Error> {
         let endpoint = endpoint(address)?.connect_timeout(CONNECT_TIMEOUT).tcp_nodelay(true);
         Ok(Self::over(endpoint.connect_lazy(), endpoint.connect_lazy()))
@@ -76,13 +77,13 @@ impl Peer {
     ///
     /// # Errors
     ///
-    /// It is no address.
+    /// The address is invalid.
     pub(crate) fn check(address: &str) -> Result<(), tonic::transport::Error> {
         Endpoint::from_shared(address.to_owned()).map(|_| ())
     }
 
-    /// Opens a stream of Raft messages. What does not fit into the sender may be dropped: Raft
-    /// sends again. The future ends with the stream.
+    /// Opens a stream of Raft messages. Messages may be dropped if the channel is full, because Raft resends them. The
+    /// future ends with the stream.
     pub fn messages(
         &self,
     ) -> (mpsc::Sender<RaftMessage>, impl Future<Output = Result<(), Status>> + Send + use<>) {
@@ -113,7 +114,7 @@ impl Peer {
         Ok(self.quorum.clone().snapshot(request).await?.into_inner())
     }
 
-    /// Tells a listed voter about this node, and asks about its metadata folder.
+    /// Sends this node's report to a listed voter, and returns that voter's report.
     ///
     /// # Errors
     ///
@@ -140,7 +141,7 @@ impl Peer {
         Ok(self.sessions.clone().heartbeat(request).await?.into_inner())
     }
 
-    /// Passes a command on.
+    /// Forwards a command.
     ///
     /// # Errors
     ///

@@ -1,7 +1,7 @@
-//! The bytes beneath HTTP/2, on both sides of a connection to a controller.
+//! The byte stream beneath HTTP/2, on both sides of a connection to a controller.
 //!
-//! The controller checks the caller's rights at each read and write. So no call can lack the check, and open streams end
-//! when the caller loses its right or its session.
+//! The controller checks the caller's permission at each read and write. So no call can skip the check, and open
+//! streams end when the caller loses its permission or its session.
 
 use super::login::refusal_in;
 use headwater_client::Streams;
@@ -18,7 +18,7 @@ pub(crate) struct Connection {
     streams: Streams,
     /// Whether the other side may still use the connection.
     pub(super) is_allowed: Box<dyn Fn() -> bool + Send>,
-    /// The first read sets it: to the reason, if the other side has refused this one.
+    /// Set by the first read. It holds the reason if the peer has rejected this connection.
     pub(super) refusal: Arc<OnceLock<Option<String>>>,
     _place: OwnedSemaphorePermit,
 }

@@ -1,8 +1,8 @@
 //! The one place where a node opens a connection to a controller.
 //!
-//! An address may have passed to another node or cluster while its name still leads there. So each new connection
-//! first asks for the controller's report, and no caller gets a connection to the wrong node. Each attempt looks the
-//! name up again, and tries all its addresses. A channel never connects again by itself, because that would skip the check.
+//! A host name may still resolve to an address that now belongs to another node or cluster. So each new connection
+//! first requests the controller's report, and no caller gets a connection to the wrong node. Each attempt resolves the
+//! name again, and tries all its addresses. A channel never reconnects by itself, because that would skip the check.
 
 use super::caller::{Credentials, enter};
 use super::client::{Peer, endpoint, url};
@@ -25,19 +25,19 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::codegen::http::Uri;
 
-/// Addresses of one name that are tried.
+/// The maximum number of addresses tried for one host name.
 const ADDRESSES_MAX: usize = 16;
 
 /// How long a controller may take for its report. A connection without any sign of life ends earlier.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a connection for introductions is used. Then the name may lead to a better controller.
+/// How long a connection for introductions is reused. After that, the name may resolve to a better controller.
 const INTRODUCTIONS_LAST: Duration = Duration::from_secs(2);
 
 /// The pause after a rejected handshake or login. Each attempt costs both sides CPU.
 const REJECTED_PAUSE: Duration = Duration::from_millis(500);
 
-/// The controller that a line must reach.
+/// The controller that a `Line` must connect to.
 #[derive(Clone, Debug)]
 pub(crate) struct Target {
     /// `host:port`.
@@ -47,21 +47,23 @@ pub(crate) struct Target {
     /// The name of this node's quorum; empty before it has one.
     pub quorum_name: String,
     pub purpose: Purpose,
-    /// For the lookup, and for each address.
+    /// The timeout for the name lookup, and for each address.
     pub connect_timeout: Duration,
     pub credentials: Arc<Credentials>,
 }
 
-/// The calls that a line carries.
+/// The kind of calls that a `Line` carries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Purpose {
     /// Calls between members of one quorum.
     Members,
-    /// Introductions. They may reach another quorum, because both sides name theirs and judge the other's.
+    /// Introductions. They may reach another quorum, because each side sends its quorum's identity and checks the
+    /// other's.
     Introductions,
 }
 
-/// Why a line has no connection, so that nothing was sent. Among several addresses the later variant is reported.
+/// The reason why a `Line` could not connect, so nothing was sent. If several addresses fail, the variant declared last
+/// is reported.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, thiserror::Error)]
 pub(crate) enum Unreached {
     #[error("the name has no address ({0})")]
@@ -97,9 +99,9 @@ pub(crate) struct Line {
 struct State {
     open: Option<Open>,
     is_opening: bool,
-    /// Attempts that have ended.
+    /// The number of finished connection attempts.
     attempts: u64,
-    /// The failure of the last one.
+    /// The error of the last attempt.
     problem: Option<Unreached>,
 }
 
@@ -107,7 +109,7 @@ struct Open {
     peer: Peer,
     /// The socket holds the only permit until it is closed.
     socket: Arc<Semaphore>,
-    /// The controller closes the connection so long after the login.
+    /// The session lifetime. The controller closes the connection this long after the login.
     session: Option<Duration>,
 }
 
@@ -116,7 +118,8 @@ impl Line {
         Self { target: Arc::new(target), state: watch::Sender::default() }
     }
 
-    /// The checked controller, for one call. Cancel-safe: an attempt to connect goes on for the next caller.
+    /// Returns a client for the verified controller, for one call. Cancel-safe: a connection attempt continues for the
+    /// next caller.
     pub async fn peer(&self) -> Result<Peer, Unreached> {
         let attempts = {
             let state = self.state.borrow();
@@ -128,7 +131,7 @@ impl Line {
         if self.state.send_if_modified(|state| !std::mem::replace(&mut state.is_opening, true)) {
             tokio::spawn(self.clone().open());
         }
-        // This line is a sender, so the wait cannot fail.
+        // `self` holds a sender of the channel, so the wait cannot fail.
         let _ = self.state.subscribe().wait_for(|state| state.attempts > attempts).await;
         let peer = self.state.borrow().open.as_ref().map(|open| open.peer.clone());
         peer.ok_or_else(|| self.problem().unwrap_or(Unreached::Silent))
@@ -150,7 +153,7 @@ impl Line {
         }
         let lasts = outcome.as_ref().ok().and_then(|open| match self.target.purpose {
             Purpose::Introductions => Some(INTRODUCTIONS_LAST),
-            // Calls move to a new connection early, so that the end of the session cuts off no command.
+            // Move to a new connection early, so that the session's expiry does not interrupt a command.
             Purpose::Members => open.session.map(|session| session / 5 * 4),
         });
         let attempts = self.state.borrow().attempts + 1;
@@ -164,7 +167,7 @@ impl Line {
 }
 
 impl Target {
-    /// One connection for a caller that has no line. The lookup may take as long as `patience`.
+    /// Opens a one-off connection without a `Line`. `patience` is the timeout of the name lookup.
     pub async fn visit(&self, patience: Duration) -> Result<(Peer, Report), Unreached> {
         let found = addresses_of(&self.address, patience).await;
         let found = found.map_err(|error| Unreached::Lookup(error.to_string()))?;
@@ -176,8 +179,8 @@ impl Target {
         Ok(self.dial_any(found.map_err(|error| Unreached::Lookup(error.to_string()))?).await?.0)
     }
 
-    /// Tries all addresses at once. Without a member of this node's quorum among them, introductions go to the
-    /// largest quorum. So a new node does not keep asking itself by a name of all controllers.
+    /// Tries all addresses at once. If none belongs to this node's quorum, introductions go to the largest quorum. So a
+    /// new node does not keep reaching itself through a name that resolves to all controllers.
     async fn dial_any(&self, addresses: Vec<SocketAddr>) -> Result<(Open, Report), Unreached> {
         let attempt = |(place, at)| {
             let target = self.clone();
@@ -258,7 +261,7 @@ impl Target {
         }
     }
 
-    /// Logs the problems that an operator may have to mend. The first start reports its own.
+    /// Logs the problems that an operator may have to fix. The first start reports its own.
     fn tell(&self, problem: &Unreached) {
         let address = &self.address;
         match problem {
@@ -305,7 +308,7 @@ pub(crate) fn is_unsent(status: &tonic::Status) -> bool {
         .any(|error| error.is::<Ended>())
 }
 
-/// A connector that has one connection to give.
+/// A connector that hands out one existing connection.
 struct Once(Option<Connection>);
 
 impl tonic::codegen::Service<Uri> for Once {

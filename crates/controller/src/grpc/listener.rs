@@ -1,5 +1,5 @@
-//! Accepts the connections of a controller listener. Callers that have not passed its guard have a bound of their own, so
-//! they cannot take the places of members.
+//! Accepts the connections of a controller listener. Unauthenticated callers have a separate limit, so they cannot use
+//! up the members' connection slots.
 
 use super::connection::Connection;
 use super::login::refuse;
@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 use tonic::codegen::tokio_stream::wrappers::UnboundedReceiverStream;
 
-/// Callers in their handshake or login. A further one closes the oldest.
+/// The maximum number of callers in their handshake or login. One more closes the oldest.
 const STRANGERS_MAX: usize = 256;
 
 /// How long the handshake and the login may take.
@@ -29,20 +29,20 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// Gives the newest committed metadata.
 pub(crate) type Metadata = Arc<dyn Fn() -> Arc<Image> + Send + Sync>;
 
-/// Says whether a known caller may use its connection under this metadata, or why not. A controller that has not
-/// caught up passes an empty image.
+/// Checks whether an authenticated caller may use its connection under this metadata, and returns the reason if not. A
+/// controller that has not caught up passes an empty image.
 pub type Rights = Box<dyn Fn(&Image) -> Result<(), String> + Send + Sync>;
 
-/// A handshake and a login under way. An error of the kind `InvalidData` counts as a refusal.
+/// A handshake and login in progress. An error of the kind `InvalidData` counts as a rejection.
 pub type Admission<'a> = Pin<Box<dyn Future<Output = io::Result<(Streams, Rights)>> + Send + 'a>>;
 
 /// Protects one controller listener.
 pub trait Guard: std::fmt::Debug + Send + Sync {
-    /// Finds out who calls.
+    /// Authenticates the caller.
     fn admit(&self, stream: TcpStream, peer: IpAddr, image: Arc<Image>) -> Admission<'_>;
 }
 
-/// The two directions of a socket.
+/// Splits a plain socket into its read and write halves.
 pub fn plain(stream: TcpStream) -> Streams {
     let (reader, writer) = stream.into_split();
     Streams { reader: Box::new(reader), writer: Box::new(writer) }
@@ -52,18 +52,18 @@ pub fn plain(stream: TcpStream) -> Streams {
 pub(crate) struct Entrance<F> {
     /// Without one, every caller may do everything.
     pub guard: Option<Arc<dyn Guard>>,
-    /// For logins.
+    /// The metadata for authentication.
     pub metadata: Metadata,
-    /// For rights. It is empty until the controller has caught up.
+    /// The metadata for authorization. It is empty until the controller has caught up.
     pub acls: Metadata,
     /// A permit for each admitted connection. Without one the connection is closed.
     pub places: Arc<Semaphore>,
-    /// Gets the kind and the detail of each refusal.
+    /// Called with the kind and the detail of each rejection.
     pub refused: F,
 }
 
 impl<F: Fn(&'static str, &str) + Send + Sync + 'static> Entrance<F> {
-    /// Accepts connections until the runtime ends. The places bound the queue.
+    /// Accepts connections until the runtime ends. The permits in `places` bound the queue.
     pub fn open(self, listener: TcpListener) -> UnboundedReceiverStream<io::Result<Connection>> {
         let (admitted, connections) = mpsc::unbounded_channel();
         tokio::spawn(Arc::new(self).accept(listener, admitted));
@@ -92,7 +92,7 @@ impl<F: Fn(&'static str, &str) + Send + Sync + 'static> Entrance<F> {
                 (Arc::clone(&self).admit(stream, peer.ip().to_canonical()), admitted.clone());
             strangers
                 .push_back(tokio::spawn(async move { admitted.send(Ok(admission.await?)).ok() }));
-            // The new task may end at once, and must not count as a stranger then.
+            // Let the new task run. It may finish at once, and must not count as a pending handshake then.
             tokio::task::yield_now().await;
         }
     }
@@ -105,7 +105,7 @@ impl<F: Fn(&'static str, &str) + Send + Sync + 'static> Entrance<F> {
         let (streams, rights) = match outcome.unwrap_or_else(|late| Err(late.into())) {
             Ok(admitted) => admitted,
             Err(error) => {
-                // A health check only opens the port and leaves.
+                // Do not count a plain disconnect, because a health check only opens the port and closes it.
                 if matches!(error.kind(), io::ErrorKind::InvalidData | io::ErrorKind::TimedOut) {
                     (self.refused)("authentication", &format!("{peer}: {error}"));
                 }
@@ -137,7 +137,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tonic::codegen::tokio_stream::StreamExt;
 
-    /// Admits a caller that sends one byte, until the right is revoked.
+    /// Admits a caller that sends one byte, until the permission is revoked.
     #[derive(Debug, Default)]
     struct OneByte(Arc<AtomicBool>);
 
@@ -153,7 +153,7 @@ mod tests {
 
     type Accepted = UnboundedReceiverStream<io::Result<Connection>>;
 
-    /// A listener with one place.
+    /// A listener that allows one connection.
     async fn open(
         guard: Option<Arc<dyn Guard>>,
     ) -> (SocketAddr, Accepted, mpsc::UnboundedReceiver<&'static str>) {

@@ -13,13 +13,13 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 /// The largest content of a frame.
 const CONTENT_BYTES_MAX: u32 = 64 * 1024;
 
-/// Characters of a refusal that the caller keeps.
+/// The maximum length of a rejection's reason that the caller keeps, in characters.
 const REASON_CHARS_MAX: usize = 300;
 
-/// How long a refused caller may take to leave.
+/// How long to wait for a rejected caller to disconnect.
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The kinds of frames. None of them begins TLS, HTTP/2 or a request of Kafka.
+/// The kinds of frames. No kind is also the first byte of TLS, HTTP/2 or a Kafka request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[repr(u8)]
@@ -67,7 +67,8 @@ impl Frame {
     }
 }
 
-/// Tells a caller why it is refused, and waits until it leaves. An earlier close could discard the reason.
+/// Sends a caller the reason for its rejection, and waits until it disconnects. An earlier close could discard the
+/// reason.
 pub async fn refuse(mut streams: Streams, why: &str) {
     let told = async {
         Frame::Refused.write(&mut streams, why.as_bytes()).await?;
@@ -75,7 +76,7 @@ pub async fn refuse(mut streams: Streams, why: &str) {
         tokio::io::copy(&mut streams.reader.take(CONTENT_BYTES_MAX.into()), &mut tokio::io::sink())
             .await
     };
-    // The caller is refused in any case.
+    // Ignore errors, because the caller is rejected in any case.
     let _ = tokio::time::timeout(LEAVE_TIMEOUT, told).await;
 }
 

@@ -1,7 +1,8 @@
-//! How controllers and brokers of one cluster talk, by `proto/headwater/controller.proto`.
+//! The gRPC transport between the controllers and brokers of one cluster, defined in
+//! `proto/headwater/controller.proto`.
 //!
-//! This layer moves messages; what they mean is the core's to say. Everything has a bound: sizes
-//! of messages here, queues at the [`Service`] that takes them. A quorum of one starts none of it.
+//! This layer only moves messages, and the core interprets them. Message sizes are bounded here, and queues at the
+//! [`Service`] that receives them.
 
 mod caller;
 mod client;
@@ -34,13 +35,13 @@ pub use {
 use crate::core::PROPOSED_BYTES_MAX;
 use crate::storage::PIECE_BYTES;
 
-/// Bytes of one message, either way: an append of Raft's largest batch, or one large entry.
+/// The maximum message size in either direction: an append of Raft's largest batch, or one large entry.
 pub const MESSAGE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-// The rest is for what frames the entry.
+// Leave room for the framing around the entry.
 const _: () = assert!(PROPOSED_BYTES_MAX + 1024 * 1024 < MESSAGE_BYTES_MAX);
 
-/// Bytes of one piece of a snapshot.
+/// The size of one snapshot chunk.
 pub const SNAPSHOT_CHUNK_BYTES: usize = PIECE_BYTES;
 
 /// Raft messages that may wait for one peer's stream.

@@ -1,4 +1,4 @@
-//! The side that is called.
+//! The gRPC server.
 
 use super::{
     CommandRequest, CommandResponse, FollowRequest, HeartbeatRequest, HeartbeatResponse,
@@ -22,23 +22,22 @@ const STREAMS_MAX: u32 = 256;
 /// Bytes of the headers of one call.
 const HEADER_BYTES_MAX: u32 = 8 * 1024;
 
-/// How often a silent caller is asked whether it lives, and how long its answer may take.
+/// The interval and the timeout of keep-alive pings to an idle caller.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 
-/// Where an answer goes; dropping it answers "unavailable".
+/// The channel for a response. Dropping it responds with "unavailable".
 pub type Reply<T> = oneshot::Sender<Result<T, Status>>;
 
-/// What a controller offers to its peers. Every function hands its argument to the controller's
-/// own thread and returns at once.
+/// The calls that a controller serves to its peers. Each method passes its argument to the controller's thread and
+/// returns at once.
 pub trait Service: Send + Sync + 'static {
-    /// A Raft message came in. `false` where the queue is full: the stream ends, and the peer's
-    /// Raft will send again.
+    /// Handles a Raft message. Returns `false` if the queue is full. The stream then ends, and the peer's Raft resends.
     fn raft_message(&self, message: RaftMessage) -> bool;
 
-    /// A peer wants a snapshot; its pieces go into `out`.
+    /// A peer requests a snapshot. Its chunks go into `out`.
     fn snapshot(&self, request: SnapshotRequest, out: mpsc::Sender<Result<SnapshotChunk, Status>>);
 
-    /// A listed voter introduces itself, and asks about this node's metadata folder.
+    /// A listed voter introduces itself, and asks about this node's metadata directory.
     fn introduce(&self, report: VoterReport, reply: Reply<VoterReport>) {
         drop((report, reply));
     }
@@ -54,10 +53,10 @@ pub trait Service: Send + Sync + 'static {
     /// A broker registers.
     fn register(&self, request: CommandRequest, reply: Reply<CommandResponse>);
 
-    /// A broker says that it lives.
+    /// A broker sends a heartbeat.
     fn heartbeat(&self, request: HeartbeatRequest, reply: Reply<HeartbeatResponse>);
 
-    /// A broker passes a command on.
+    /// A broker forwards a command.
     fn submit(&self, request: CommandRequest, reply: Reply<CommandResponse>);
 
     /// A broker follows the metadata; entries go into `out` for as long as it listens.
@@ -84,7 +83,7 @@ impl<S> Clone for Shared<S> {
     }
 }
 
-/// The pieces of an answer as they come.
+/// The items of a streaming response.
 #[derive(Debug)]
 pub struct Pieces<T>(mpsc::Receiver<Result<T, Status>>);
 
@@ -120,7 +119,7 @@ impl<S: Service> Quorum for Shared<S> {
         request: Request<Streaming<RaftMessage>>,
     ) -> Result<Response<RaftAck>, Status> {
         let mut messages = request.into_inner();
-        // The error of a broken connection has a source.
+        // Only errors without a source count as malformed input, because the error of a broken connection has one.
         let note = |status: &Status| {
             if std::error::Error::source(status).is_none() {
                 self.0.malformed(status);

@@ -30,7 +30,8 @@ pub fn report(node: i32, cluster: Option<&str>) -> Report {
     report
 }
 
-/// It answers introductions. It takes its first command and drops its connections without an answer.
+/// A mock controller that responds to introductions. After receiving its first command, it drops its connections
+/// without a response.
 pub struct StandIn {
     pub report: Mutex<Report>,
     pub commands: Mutex<Vec<Vec<u8>>>,

@@ -1,4 +1,4 @@
-//! Both sides over a real socket.
+//! Tests the client and the server over a real socket.
 
 use super::*;
 use std::sync::{Arc, Mutex};
@@ -105,7 +105,7 @@ fn heartbeats_do_not_wait_for_commands() {
         let service = Arc::new(Fake::default());
         let server = tokio::spawn(router(Arc::clone(&service)).serve_with_incoming(incoming));
         let peer = Peer::new(format!("http://{address}")).unwrap();
-        // More than a connection carries at a time.
+        // Send more commands than one connection carries at a time.
         for _ in 0..1_000 {
             let peer = peer.clone();
             tokio::spawn(async move { peer.submit(CommandRequest::default()).await });
@@ -123,7 +123,7 @@ fn heartbeats_do_not_wait_for_commands() {
 fn a_peer_that_falls_silent_loses_its_connection() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        // It accepts the connection and never says a word.
+        // This listener accepts the connection and never responds.
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let peer = Peer::new(format!("http://{}", silent.local_addr().unwrap())).unwrap();
         let (_sender, stream) = peer.messages();
@@ -143,7 +143,7 @@ async fn a_malformed_and_an_oversized_message_are_refused_and_the_listener_goes_
     tokio::spawn(router(Arc::clone(&service)).serve_with_incoming(incoming));
     let mut client =
         tonic::client::Grpc::new(Endpoint::from_shared(address).unwrap().connect_lazy());
-    // Bytes travel as field 1 of a message. Both requests have the cluster's id there, which must be UTF-8.
+    // The bytes are sent as field 1 of a message. Both requests have the cluster id there, which must be UTF-8.
     let mut send = async |path, cluster_id: bytes::Bytes| {
         client.ready().await.unwrap();
         let codec = tonic_prost::ProstCodec::<bytes::Bytes, ()>::default();

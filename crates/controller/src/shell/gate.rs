@@ -1,4 +1,4 @@
-//! The way into a controller: a queue with bounds, and the count of all input that was refused.
+//! The controller's bounded input queue, and the counts of rejected input.
 
 use super::handle::{Request, Shared, lock};
 use crate::core::overloaded;
@@ -21,13 +21,13 @@ use tonic::Status;
 /// Inputs of all peers that may wait for the controller.
 const INPUTS_MAX: usize = 4_096;
 
-/// Bytes of the Raft messages and commands among them.
+/// The maximum total size of the queued Raft messages and commands.
 const INPUT_BYTES_MAX: usize = 4 * MESSAGE_BYTES_MAX;
 
-/// Bytes of a request for a snapshot or for messages. The largest names every member.
+/// The maximum size of a snapshot or follow request. The largest one lists every member.
 const REQUEST_BYTES_MAX: usize = 32 * 1024;
 
-/// Characters of a refusal's detail in the log, because it may quote a peer.
+/// The maximum logged length of a rejection's detail. It is limited because it may quote a peer.
 const DETAIL_CHARS_MAX: usize = 300;
 
 /// How often input of peers was refused, by reason.
@@ -55,21 +55,21 @@ impl Refused {
     }
 }
 
-/// Input from a controller's peers and its disk. A permit stands for the bytes of its input.
+/// Input from a controller's peers and its disk. A permit reserves the input's bytes in the queue.
 pub(super) enum Input {
     /// A Raft message.
     Message(RaftMessage, OwnedSemaphorePermit),
     /// An observer without a listener wants its Raft messages.
     Follow(FollowRequest, mpsc::Sender<Result<RaftMessage, Status>>),
-    /// A peer wants a piece of a snapshot.
+    /// A peer requests a snapshot chunk.
     Request(SnapshotRequest, mpsc::Sender<Result<SnapshotChunk, Status>>),
-    /// A piece of a snapshot that this node asked for, and the Raft id of its sender.
+    /// A requested snapshot chunk, with the Raft id of its sender.
     Piece(u64, SnapshotChunk),
     /// A node introduces itself.
     Introduced(Box<Report>, Reply<VoterReport>),
     /// Another node forwards a command.
     Command(CommandRequest, Reply<CommandResponse>, OwnedSemaphorePermit),
-    /// The node to which this one forwarded a command did not take it.
+    /// A forwarded command that the other node did not accept.
     NotTaken(Request),
     /// A broker's heartbeat has come to this node as the active controller.
     Heartbeat(Heartbeat, Reply<HeartbeatResponse>),
@@ -77,13 +77,13 @@ pub(super) enum Input {
     Refused(String),
     /// The client port of the broker with this Raft id has refused a connection.
     BrokerGone(u64),
-    /// The answer of the controller at an address to this node's introduction.
+    /// A controller's response to this node's introduction, with its address.
     Report(String, Box<Report>),
     /// Disk work has ended.
     Ended(EndedJob),
 }
 
-/// Puts what the server receives into the controller's queue.
+/// Puts the gRPC server's input into the controller's queue.
 #[derive(Clone)]
 pub(super) struct Gate {
     pub(super) inputs: mpsc::Sender<Input>,
@@ -107,8 +107,8 @@ impl Gate {
         )
     }
 
-    /// From now on the gate itself answers the check of a new connection. Otherwise the heartbeats behind that check
-    /// would wait for the controller's thread.
+    /// Lets the gate itself respond to the identity check of new connections. Otherwise the heartbeats that follow the
+    /// check would wait for the controller's thread.
     pub(super) fn identify_as(&self, report: Report) {
         self.identity.get_or_init(|| report);
     }
@@ -125,7 +125,7 @@ impl Gate {
         Some(own)
     }
 
-    /// Reserves room for an input of so many bytes.
+    /// Reserves queue space for an input of this size.
     fn reserve(&self, bytes: usize) -> Option<(mpsc::Permit<'_, Input>, OwnedSemaphorePermit)> {
         let bytes = Arc::clone(&self.bytes)
             .try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
@@ -136,7 +136,7 @@ impl Gate {
         room
     }
 
-    /// Queues a small input. Without room its answer ends, and the peer asks again.
+    /// Queues a small input. If the queue is full, the response channel closes and the peer retries.
     fn offer(&self, input: Input) {
         if let Some((place, _)) = self.reserve(0) {
             place.send(input);
@@ -204,7 +204,7 @@ impl Service for Gate {
     }
 }
 
-/// Answers a forwarded command that was not taken.
+/// Rejects a forwarded command.
 pub(super) fn refuse(reply: Reply<CommandResponse>, error: CommandError) {
     let outcome = encode_outcome(&Err(error)).into();
     let _ = reply.send(Ok(CommandResponse { reply: outcome, ..Default::default() }));

@@ -1,4 +1,4 @@
-//! What the rest of a process holds of its controller.
+//! The handle through which the rest of the process uses its controller.
 
 use super::gate::Refused;
 use super::pulse::Pulse;
@@ -15,15 +15,15 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, watch};
 
-/// Takes the outcome of a command, on a thread of the controller: it must be quick and not block.
+/// The callback for a command's outcome. It runs on a controller thread, so it must be quick and not block.
 pub type Answer = Box<dyn FnOnce(Result<CommandReply, CommandError>) + Send>;
 
-/// Takes the active controller's answer to a heartbeat, on any thread: it must be quick and not
-/// block. It is dropped where no answer comes.
+/// The callback for the active controller's heartbeat response. It may run on any thread, and must be quick and not
+/// block. It is dropped if no response arrives.
 pub type SessionAnswer = Box<dyn FnOnce(Result<SessionState, CommandError>) + Send>;
 
-/// Takes newly committed metadata, on the controller's thread and before any answer that speaks of
-/// it: it must be quick and not block.
+/// The callback for newly committed metadata. It runs on the controller's thread before any response that depends on
+/// that metadata, and must be quick and not block.
 pub type OnCommitted = Box<dyn FnMut(&Committed) + Send>;
 
 /// Commands that may wait for the controller's thread.
@@ -32,7 +32,7 @@ pub(super) const QUEUE_MAX: usize = 10_000;
 /// How long a command waits for an active controller that takes it.
 const LEADER_WAIT: Duration = Duration::from_secs(10);
 
-/// What is asked of the controller's thread.
+/// A request to the controller's thread.
 pub(super) enum Ask {
     Command(Request),
     Heartbeat(Heartbeat, SessionAnswer),
@@ -40,7 +40,7 @@ pub(super) enum Ask {
 }
 
 impl Ask {
-    /// Answers something that the controller has not taken.
+    /// Fails a request that the controller has not accepted.
     pub(super) fn refuse(self, error: CommandError) {
         match self {
             Self::Command(request) => request.caller.answer(Err(error)),
@@ -62,14 +62,14 @@ pub(super) struct Request {
 pub(super) enum Target {
     /// This node alone.
     Here,
-    /// The active controller, wherever it is. The command waits for one until then.
+    /// The active controller, on any node. The command waits for one until this deadline.
     Leader(Instant),
 }
 
-/// The caller of a command. It is answered even if nobody gets to the command.
+/// The caller of a command. It gets a response even if the command is dropped unprocessed.
 pub(super) struct Caller {
     answer: Option<Answer>,
-    /// The answer if this is dropped.
+    /// The error to respond with if this is dropped.
     otherwise: fn() -> CommandError,
 }
 
@@ -78,7 +78,7 @@ impl Caller {
         Self { answer: Some(answer), otherwise: stopped }
     }
 
-    /// Sets the answer that the caller gets if this is dropped.
+    /// Sets the error that the caller gets if this is dropped.
     pub(super) fn otherwise(&mut self, error: fn() -> CommandError) {
         self.otherwise = error;
     }
@@ -89,7 +89,7 @@ impl Caller {
         }
     }
 
-    /// Leaves the answer to somebody else.
+    /// Takes out the callback. Its new owner must respond.
     pub(super) fn into_answer(mut self) -> Answer {
         self.answer.take().unwrap_or_else(|| Box::new(|_| {}))
     }
@@ -103,7 +103,7 @@ impl Drop for Caller {
     }
 }
 
-/// What the handle and the thread share.
+/// The state shared by the handle and the controller's thread.
 #[derive(Debug, Default)]
 pub(super) struct Shared {
     pub(super) quorum: Mutex<QuorumStatus>,
@@ -113,16 +113,16 @@ pub(super) struct Shared {
     pub(super) image: Mutex<Arc<Image>>,
     /// Set once `image` has all that was committed before this process began.
     pub(super) caught_up: OnceLock<()>,
-    /// The end of the metadata that this process has taken over.
+    /// The end offset of the metadata that this process has applied.
     pub(super) applied: watch::Sender<i64>,
     /// Why nothing can be written now.
     pub(super) stalled: Mutex<Option<String>>,
     pub(super) disk: Mutex<DiskHealth>,
-    /// Why the quorum cannot count on this node.
+    /// The reason why this node is not ready as a quorum member.
     pub(super) obstacle: Mutex<Option<String>>,
-    /// Of a member, while it runs.
+    /// The heartbeat sender of a running quorum member.
     pub(super) pulse: Mutex<Weak<Pulse>>,
-    /// Told once when the thread shall end.
+    /// Notified once to stop the thread.
     pub(super) stop: Notify,
     /// Why the thread ended, if it was not asked to.
     pub(super) failure: Mutex<Option<String>>,
@@ -147,14 +147,14 @@ impl std::fmt::Debug for ControllerHandle {
 }
 
 impl ControllerHandle {
-    /// Opens the folder, replays it, and starts the thread.
+    /// Opens the metadata directory, replays it, and starts the thread.
     ///
-    /// With one voter the cluster is ready when this returns: its id is fixed, and `on_committed`
-    /// was called (on the calling thread) with everything that was there.
+    /// With one voter, the cluster is ready when this returns: its id is set, and `on_committed` was called (on the
+    /// calling thread) with all stored metadata.
     ///
     /// # Errors
     ///
-    /// The folder cannot be opened or trusted, or the thread cannot be started.
+    /// The metadata directory cannot be opened or trusted, or the thread cannot be started.
     pub fn start(
         options: ControllerOptions,
         on_committed: OnCommitted,
@@ -173,48 +173,46 @@ impl ControllerHandle {
         Self { requests, shared }
     }
 
-    /// Hands a command over. `answer` is called exactly once, on the controller's thread (or at
-    /// once on this one where the controller takes nothing more).
+    /// Submits a command. `answer` is called exactly once: on the controller's thread, or immediately on this thread if
+    /// the controller accepts no more commands.
     pub fn submit(&self, command: Command, answer: Answer) {
         let caller = Caller::new(answer);
         self.hand_over(Ask::Command(Request { command, caller, target: Target::Here }));
     }
 
-    /// Hands a command to the active controller, which may be another node; the answer comes as with
-    /// [`ControllerHandle::submit`]. If there is no active controller, the command waits for one for at
-    /// most 10 s.
+    /// Submits a command to the active controller, which may be another node. The response arrives as with
+    /// [`ControllerHandle::submit`]. If there is no active controller, the command waits at most 10 s for one.
     ///
-    /// The answer comes once this node's own metadata includes the decision. If that takes longer than
-    /// 5 s, the answer comes without it. If the other node's answer is lost, the error is
-    /// `REQUEST_TIMED_OUT`: the command may have been carried out, and is not repeated.
+    /// The response waits until this node's own metadata includes the decision, but at most 5 s. If the other node's
+    /// response is lost, the error is `REQUEST_TIMED_OUT`: the command may have been carried out, and is not retried.
     pub fn submit_to_leader(&self, command: Command, answer: Answer) {
         let target = Target::Leader(Instant::now() + LEADER_WAIT);
         let caller = Caller::new(answer);
         self.hand_over(Ask::Command(Request { command, caller, target }));
     }
 
-    /// Tells the active controller, which may be another node, that a broker lives. The first heartbeats
-    /// after a registration make the broker active.
+    /// Sends a broker's heartbeat to the active controller, which may be another node. The first heartbeats after a
+    /// registration unfence the broker.
     pub fn heartbeat(&self, heartbeat: Heartbeat, answer: SessionAnswer) {
-        // This node's broker learns nothing more of the metadata until there is room. Others must lead its
-        // partitions if that lasts, so its session may end.
+        // While the disk is full, this node's broker gets no metadata updates. Fail its heartbeats, so that its session
+        // expires and other brokers take over if that lasts.
         if let Some(reason) = self.stalled() {
             return answer(Err(CommandError::new(ErrorCode::KafkaStorageError, reason)));
         }
         let pulse = lock(&self.shared.pulse).upgrade();
         match pulse.and_then(|pulse| pulse.other_leader().zip(Some(pulse))) {
             Some((leader, pulse)) => pulse.heartbeat(leader, &heartbeat, answer),
-            // It may wait here, because sessions do not age while the active controller is busy.
+            // The heartbeat may wait in the queue, because sessions do not age while the active controller is busy.
             None => self.hand_over(Ask::Heartbeat(heartbeat, answer)),
         }
     }
 
-    /// Takes the newest verdict on this node's disks: see [`Driver::note_disk`](crate::Driver::note_disk).
+    /// Records the latest health of this node's disks: see [`Driver::note_disk`](crate::Driver::note_disk).
     pub fn note_disk(&self, health: DiskHealth) {
         *lock(&self.shared.disk) = health;
     }
 
-    /// The last verdict on this node's disks.
+    /// The latest health of this node's disks.
     pub fn disk(&self) -> DiskHealth {
         *lock(&self.shared.disk)
     }
@@ -242,7 +240,7 @@ impl ControllerHandle {
         request.refuse(error);
     }
 
-    /// What is committed now.
+    /// The current committed image.
     pub fn image(&self) -> Arc<Image> {
         Arc::clone(&lock(&self.shared.image))
     }
@@ -257,12 +255,12 @@ impl ControllerHandle {
         *lock(&self.shared.metrics)
     }
 
-    /// How long commits and elections have taken of late.
+    /// The durations of recent commits and elections.
     pub fn timings(&self) -> RaftTimings {
         lock(&self.shared.stopwatch).read(Instant::now())
     }
 
-    /// Has a snapshot written, if the metadata has changed since the last one.
+    /// Requests a snapshot, if the metadata has changed since the last one.
     pub fn request_snapshot(&self) {
         self.hand_over(Ask::Snapshot);
     }
@@ -278,18 +276,18 @@ impl ControllerHandle {
         lock(&self.shared.failure).clone()
     }
 
-    /// Why commands wait, if they do: the disk is full. They are carried out when there is room.
+    /// The error message if commands are stalled by a full disk. They proceed once there is space.
     pub fn stalled(&self) -> Option<String> {
         lock(&self.shared.stalled).clone()
     }
 
-    /// Asks the controller to stop: it finishes what it has taken in, then its thread ends.
+    /// Asks the controller to stop. It finishes the accepted work, and then its thread ends.
     pub fn shutdown(&self) {
         self.shared.stop.notify_one();
     }
 }
 
-/// The answer where the controller runs no more.
+/// The error if the controller has stopped.
 pub(super) fn stopped() -> CommandError {
     CommandError::new(ErrorCode::NotController, "The controller has stopped.")
 }

@@ -1,5 +1,5 @@
-//! The connections of a controller to the other members. Everything here has a bound: what
-//! does not fit is dropped, and Raft sends it again.
+//! A controller's connections to the other members. All queues are bounded: messages that do not fit are dropped, and
+//! Raft resends them.
 
 use super::gate::{Gate, Input};
 use super::handle::{Request, SessionAnswer, stopped};
@@ -23,11 +23,11 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use tonic::Status;
 
-/// How long a link waits before it connects again: at least, and at most.
+/// The minimum and maximum backoff before a link reconnects.
 const PAUSE_MIN: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// A stream that has lasted so long is connected again without a pause.
+/// A stream that has lasted this long reconnects without a backoff.
 const LASTED: Duration = Duration::from_secs(2);
 
 /// How often a node introduces itself until it is confirmed.
@@ -36,16 +36,16 @@ pub(super) const ASK_EVERY: Duration = TICK.saturating_mul(2);
 /// Forwarded commands that may wait for the leader's answer.
 const FORWARDS_MAX: usize = 1_000;
 
-/// Heartbeats of this node's broker that may wait for an answer. It sends one after the other.
+/// The maximum number of this broker's heartbeats in flight. The broker sends them one at a time.
 const HEARTBEATS_MAX: usize = 16;
 
 /// How long a forwarded command may take.
 const FORWARD_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// How long the answer of a forwarded command waits for this node's own metadata.
+/// How long the response to a forwarded command waits for this node's own metadata to catch up.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long a command waits that another node did not take, before it is forwarded again.
+/// The backoff before a command is forwarded again, after the other node did not accept it.
 const FORWARD_AGAIN: Duration = Duration::from_millis(50);
 
 /// The controllers that a node's settings name, as `host:port`, and the settings of connections.
@@ -64,7 +64,7 @@ pub(super) struct Links {
     configured: Configured,
     timeouts: QuorumTimeouts,
     links: BTreeMap<BrokerId, Link>,
-    /// By address. Any node may answer there.
+    /// The bootstrap servers by address. Any node may respond at each.
     bootstrap: BTreeMap<String, Asking>,
     probes: Probes,
     /// The streams that observers without a listener have opened, by Raft id.
@@ -76,25 +76,26 @@ pub(super) struct Links {
     gate: Gate,
     /// A permit for each forwarded command.
     forwards: Arc<Semaphore>,
-    /// Heartbeats have their own, so that no command holds them up.
+    /// Heartbeats have their own permits, so that commands cannot delay them.
     heartbeats: Arc<Semaphore>,
 }
 
-/// The way to one controller. Its tasks end when it is dropped.
+/// The connections to one controller. Its tasks end when it is dropped.
 struct Link {
     address: String,
     line: Line,
-    /// A connection carries a limited number of calls at a time, and commands may wait for long.
+    /// A separate connection for commands, because a connection carries a limited number of concurrent calls, and
+    /// commands may wait for long.
     commands: Line,
     asking: Asking,
     queue: mpsc::Sender<RaftMessage>,
     _tasks: JoinSet<()>,
 }
 
-/// The way of introductions to one address.
+/// The connection for introductions to one address.
 struct Asking {
     line: Line,
-    /// One introduction is under way at a time, so that answers come in their order.
+    /// Allows one introduction in flight at a time, so that responses arrive in order.
     turn: Arc<Semaphore>,
 }
 
@@ -126,7 +127,7 @@ impl Links {
         self.renew();
     }
 
-    /// Replaces all lines, so that they expect this node's present quorum.
+    /// Replaces all connections, so that they verify peers against this node's current quorum.
     fn renew(&mut self) {
         let bootstrap = self.configured.bootstrap.iter();
         self.bootstrap =
@@ -188,7 +189,7 @@ impl Links {
         others.map(|link| (&link.address, &link.asking)).chain(&self.bootstrap)
     }
 
-    /// The reason for each address that the last introduction has not reached.
+    /// The error for each address that the last introduction did not reach.
     pub(super) fn unreached(&self) -> BTreeMap<String, String> {
         self.asked()
             .filter_map(|(address, asking)| {
@@ -210,8 +211,8 @@ impl Links {
         self.observers.get(&raft_id).filter(|stream| !stream.is_closed())
     }
 
-    /// Sends an observer's messages into a stream from now on. An open stream stays, because the second caller may run
-    /// on a copied folder.
+    /// Sends an observer's messages to `stream` from now on. An open stream is not replaced, because the second caller
+    /// may run on a copy of the metadata directory.
     pub(super) fn add_observer(
         &mut self,
         raft_id: u64,
@@ -245,7 +246,7 @@ impl Links {
         }
     }
 
-    /// Asks a voter for a piece of a snapshot.
+    /// Requests a snapshot chunk from a voter.
     pub(super) fn fetch(&self, from: u64, request: SnapshotRequest) {
         let Some(Link { line, .. }) = self.link(from) else { return };
         let (line, inputs, timeout) = (line.clone(), self.inputs().clone(), self.timeouts.request);
@@ -253,16 +254,16 @@ impl Links {
             let answer = async {
                 line.peer().await.ok()?.snapshot(request).await.ok()?.message().await.ok()?
             };
-            // The driver asks again for a piece that does not come.
+            // The driver retries if the chunk does not arrive.
             if let Ok(Some(piece)) = tokio::time::timeout(timeout, answer).await {
                 let _ = inputs.send(Input::Piece(from, piece)).await;
             }
         });
     }
 
-    /// Forwards a command to the voter that leads. The command is sent once, and comes back as
-    /// [`Input::NotTaken`] if that voter certainly did not take it. It is refused if too many others wait
-    /// for the leader. `applied` tells how far this node's own metadata reaches.
+    /// Forwards a command to the leader. The command is sent once, and comes back as [`Input::NotTaken`] if that voter
+    /// certainly did not accept it. It is rejected if too many others wait for the leader. `applied` is the end offset
+    /// of the metadata that this node has applied.
     pub(super) fn forward(
         &self,
         leader: u64,
@@ -287,11 +288,11 @@ impl Links {
             if matches!(&outcome, Err(error) if error.code == ErrorCode::NotController) {
                 request.caller.otherwise(stopped);
                 tokio::time::sleep(FORWARD_AGAIN).await;
-                // Where nobody receives it any more the request is dropped, which answers it.
+                // If the receiver is gone, the request is dropped, and dropping it responds to the caller.
                 let _ = inputs.send(Input::NotTaken(request)).await;
                 return;
             }
-            // The outcome is known, so it is told even if the metadata does not come.
+            // The outcome is known, so report it even if this node does not apply the metadata in time.
             let includes = applied.wait_for(|end| *end >= offset);
             let _ = tokio::time::timeout(APPLY_TIMEOUT, includes).await;
             request.caller.answer(outcome);
@@ -299,7 +300,7 @@ impl Links {
         });
     }
 
-    /// Sends a broker's heartbeat to the voter that leads.
+    /// Sends a broker's heartbeat to the leader.
     pub(super) fn heartbeat(&self, leader: u64, heartbeat: &Heartbeat, answer: SessionAnswer) {
         let Some(Link { line, .. }) = self.link(leader) else {
             return answer(Err(no_leader()));
@@ -324,12 +325,12 @@ impl Links {
         });
     }
 
-    /// Where ends of disk work go.
+    /// The channel that receives completed disk jobs.
     pub(super) fn inputs(&self) -> &mpsc::Sender<Input> {
         &self.gate.inputs
     }
 
-    /// Introduces this node to every controller that has answered the introduction before.
+    /// Introduces this node to every controller that has no introduction in flight.
     pub(super) fn ask_all(&self, report: &Report) {
         let (report, timeout) = (report.to_wire(), self.timeouts.request);
         for (address, asking) in self.asked() {
@@ -350,7 +351,7 @@ impl Links {
     }
 }
 
-/// Sends a command once. Returns its outcome, and the end of the metadata that holds it.
+/// Sends a command once. Returns its outcome, and a metadata end offset that includes the command.
 async fn submit(line: &Line, message: CommandRequest) -> (Result<CommandReply, CommandError>, i64) {
     let Ok(peer) = line.peer().await else { return (Err(no_leader()), 0) };
     match tokio::time::timeout(FORWARD_TIMEOUT, peer.submit(message)).await {
@@ -362,7 +363,7 @@ async fn submit(line: &Line, message: CommandRequest) -> (Result<CommandReply, C
     }
 }
 
-/// The answer where no active controller has taken a command.
+/// The error for a command that no active controller has accepted.
 pub(super) fn no_leader() -> CommandError {
     CommandError::new(
         ErrorCode::NotController,
@@ -370,7 +371,7 @@ pub(super) fn no_leader() -> CommandError {
     )
 }
 
-/// The answer to a heartbeat as it travels.
+/// Converts a heartbeat's result to its wire format.
 pub(super) fn write_session(state: Result<SessionState, CommandError>) -> HeartbeatResponse {
     let (error_code, fenced) = match state {
         Ok(state) => (0, state == SessionState::Fenced),
@@ -398,7 +399,7 @@ async fn follow(line: Line, request: FollowRequest, gate: Gate, first_pause: Dur
             && let Ok(mut messages) = peer.follow(request.clone()).await
         {
             while let Ok(Some(message)) = messages.message().await {
-                // Raft sends again what finds no room.
+                // If the queue is full, the message is dropped and Raft resends it.
                 gate.raft_message(message);
                 pause = first_pause;
             }
@@ -438,7 +439,7 @@ async fn carry(
                     }
                 }
             }
-            // Without room it is told after the next attempt.
+            // If the queue is full, the next attempt reports the refused connection.
             Err(Unreached::Refused) => drop(inputs.try_send(Input::Refused(address.clone()))),
             Err(_) => {}
         }
@@ -448,7 +449,7 @@ async fn carry(
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
-        // Raft has sent newer ones since.
+        // Keep only the newest queued message, because it supersedes the older ones.
         while let Ok(message) = queue.try_recv() {
             next = Some(message);
         }

@@ -1,4 +1,4 @@
-//! A node that talks to others: it begins a quorum or joins one, then runs as a voter or an observer.
+//! A node in a networked quorum: it bootstraps a quorum or joins one, then runs as a voter or an observer.
 
 use super::gate::{Gate, Input, refuse};
 use super::handle::{Ask, ControllerHandle, OnCommitted, QUEUE_MAX, Shared, lock};
@@ -25,20 +25,20 @@ use tokio::sync::{Semaphore, mpsc};
 /// Connections to the controller listener. Each member has up to three, and one of an earlier process may linger.
 const CONNECTIONS_MAX: usize = 4 * MEMBERS_MAX;
 
-/// How a node finds its quorum, and which part it takes in it.
+/// How a node finds its quorum, and its role in it.
 #[derive(Debug)]
 pub struct QuorumOptions {
     /// `host:port` of each voter in `controller.quorum.voters`. This node's own is not used.
     pub voters: BTreeMap<BrokerId, String>,
     /// `host:port` of each of `controller.quorum.bootstrap.servers`.
     pub bootstrap: BTreeSet<String>,
-    /// Whether an empty metadata folder may begin a cluster. Otherwise it only joins one.
+    /// Whether a node with an empty metadata directory may bootstrap a cluster. Otherwise it only joins one.
     pub may_begin: bool,
     /// Where the other nodes reach this one. A node that is only a broker has no listener.
     pub listener: Option<TcpListener>,
     /// The node's description of itself.
     pub profile: Profile,
-    /// A broker without heartbeats for so long is fenced, while this node is the active controller.
+    /// While this node is the active controller, it fences a broker that sends no heartbeat for this long.
     pub session_timeout: Duration,
     /// The timeouts of elections and requests.
     pub timeouts: QuorumTimeouts,
@@ -48,9 +48,9 @@ pub struct QuorumOptions {
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct QuorumNetwork {
-    /// They serve like [`QuorumOptions::listener`], and are not advertised.
+    /// Additional listeners that work like [`QuorumOptions::listener`], but are not advertised.
     pub more_listeners: Vec<TcpListener>,
-    /// How long a connection to one address may take; 2 s without it.
+    /// The timeout for connecting to one address. The default is 2 s.
     pub connect_timeout: Option<Duration>,
     /// The name of the listener that brokers use between themselves.
     pub broker_listener: String,
@@ -67,7 +67,7 @@ impl QuorumOptions {
         if !self.may_begin || self.listener.is_none() {
             FirstVoters::None
         } else if self.voters.len() <= 1 && !self.bootstrap.is_empty() {
-            // A node that has grown may still list itself as the only voter.
+            // A node that began as a single-node cluster may still list itself as the only voter.
             FirstVoters::At(self.bootstrap.clone())
         } else {
             FirstVoters::Nodes(self.voters.keys().copied().collect())
@@ -98,7 +98,7 @@ pub enum MemberError {
     Address {
         /// The address.
         address: String,
-        /// Why.
+        /// Why it cannot be used.
         reason: String,
     },
     /// The listener cannot be used.
@@ -122,13 +122,13 @@ enum FirstStartError {
 impl ControllerHandle {
     /// Starts a member of a quorum that other nodes can join.
     ///
-    /// This returns before there is a leader. Commands are refused until then.
-    /// `on_committed` is called on the controller's thread.
+    /// This returns before there is a leader. Commands are rejected until then. `on_committed` is called on the
+    /// controller's thread.
     ///
     /// # Errors
     ///
-    /// An address cannot be used, or the thread cannot be started. An unusable folder is told by
-    /// [`ControllerHandle::failure`].
+    /// An address cannot be used, or the thread cannot be started. [`ControllerHandle::failure`] reports an unusable
+    /// metadata directory.
     pub fn start_member(
         options: ControllerOptions,
         quorum: QuorumOptions,
@@ -141,7 +141,7 @@ impl ControllerHandle {
     ///
     /// # Errors
     ///
-    /// The same.
+    /// The same as for `start_member`.
     pub fn start_member_with(
         options: ControllerOptions,
         quorum: QuorumOptions,
@@ -195,8 +195,8 @@ impl Member {
         Runner::refuse_all(&mut requests);
     }
 
-    /// Takes part in the first start, and opens the folder once it is a member. `None` where the node is
-    /// stopped before.
+    /// Bootstraps or joins a quorum, then opens the metadata directory. Returns `None` if the node is stopped before
+    /// that.
     async fn become_member(
         self,
         on_committed: OnCommitted,
@@ -301,7 +301,7 @@ fn serve(
     Ok(())
 }
 
-/// Asks the controllers until this node has begun a quorum with them, or their quorum has added it.
+/// Polls the controllers until this node has formed a quorum with them, or their quorum has added it.
 async fn agree(
     first_start: &mut FirstStart,
     folder: &VoterFolder,
@@ -345,7 +345,7 @@ async fn agree(
                     let _ = reply.send(Ok(first_start.report().to_wire()));
                 }
                 Some(Input::Command(_, reply, _)) => refuse(reply, waiting(&reason)),
-                // There is no quorum yet, so nothing else can be meant for it.
+                // All other inputs need a quorum, and there is none yet.
                 _ => {}
             },
             request = requests.recv() => match request {

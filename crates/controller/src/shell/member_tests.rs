@@ -20,10 +20,11 @@ use std::time::Duration;
 /// Only a failing test waits for this long.
 const WAIT_MAX: Duration = Duration::from_secs(120);
 
-/// What a node answers that does not lead, or no longer.
+/// The errors from a node that is not, or is no longer, the leader.
 const RETRIED: [ErrorCode; 2] = [ErrorCode::NotController, ErrorCode::RequestTimedOut];
 
-/// The only broker. It is none of the voters, because the stop of its node would fence it, and no topic could be created.
+/// The only broker. It is not a voter, because stopping that node would fence the broker, and no topic could be
+/// created.
 const BROKER: BrokerId = BrokerId(9);
 
 struct Node {
@@ -41,7 +42,7 @@ impl Node {
     }
 }
 
-/// The nodes that run, and a word from each whenever metadata is committed.
+/// The running nodes, and a channel that each notifies whenever metadata is committed.
 struct Quorum {
     nodes: BTreeMap<BrokerId, Node>,
     committed: mpsc::Receiver<()>,
@@ -105,7 +106,7 @@ impl Quorum {
         self.nodes.insert(node, Node { disk, handle, thread, listener });
     }
 
-    /// Asks one node after the other until the leader answers. Gives the leader.
+    /// Tries each node in turn until the leader responds. Returns the leader and its reply.
     fn decide(&self, command: &Command) -> (BrokerId, CommandReply) {
         loop {
             for (&node, Node { handle, .. }) in &self.nodes {
@@ -158,7 +159,7 @@ fn three_controllers_elect_a_leader_and_go_on_without_it() {
     quorum.decide(&register());
     let (leader, _) = quorum.decide(&create("before"));
     quorum.wait_for("before");
-    // Any other node forwards a command, and gives the leader's own answer.
+    // A follower forwards a command, and returns the leader's response.
     let (_, follower) = quorum.nodes.iter().find(|(node, _)| **node != leader).unwrap();
     let (sender, answer) = mpsc::channel();
     let answered = Box::new(move |outcome| sender.send(outcome).unwrap());
@@ -241,11 +242,11 @@ fn a_node_with_a_new_disk_votes_again() {
     let (leader, _) = quorum.decide(&create("before"));
     let mut others = (0..3).map(BrokerId).filter(|node| *node != leader);
     let (lost, other) = (others.next().unwrap(), others.next().unwrap());
-    // With a known address the leader need not wait long for the old process.
+    // Once the leader knows the node's address, it quickly detects that the old process is gone.
     while quorum.nodes[&leader].handle.image().member(lost).is_none() {
         quorum.committed.recv_timeout(WAIT_MAX).unwrap();
     }
-    // The system could give a port that is closed to another test.
+    // Keep the port open, or the OS could give it to another test.
     let listener = quorum.nodes[&lost].listener.try_clone().unwrap();
     quorum.nodes.remove(&lost).unwrap().stop();
     quorum.start_node(lost, listener);
@@ -274,7 +275,7 @@ fn heartbeats_go_on_while_the_controllers_threads_are_busy() {
     let (leader, _) = quorum.decide(&create("before"));
     quorum.wait_for("before");
     let term = quorum.nodes[&leader].handle.quorum().epoch;
-    // An answer holds the node's thread until the sender is dropped.
+    // The response callback blocks the node's thread until the sender is dropped.
     let occupy = |node: &Node| {
         let (release, released) = mpsc::sync_channel(0);
         node.handle.submit(Command::DescribeQuorum, Box::new(move |_| released.iter().collect()));

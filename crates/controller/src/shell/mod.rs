@@ -1,4 +1,4 @@
-//! The thread that joins core and storage.
+//! The thread that connects the core to storage.
 
 mod gate;
 mod handle;

@@ -1,7 +1,8 @@
-//! Notices the death of a node that is only a broker before its session ends: its port refuses connections.
+//! Detects the death of a broker-only node before its session expires: its port refuses connections.
 //!
-//! A refusal alone proves nothing, because an advertised address may be meant for clients in another network. So it
-//! counts only if the address has accepted a connection while this run of the broker had a stream to this controller.
+//! A refused connection alone proves nothing, because an advertised address may be meant for clients in another
+//! network. So it counts only if the address accepted a connection while this incarnation of the broker had a stream to
+//! this controller.
 
 use super::gate::Input;
 use super::links::ASK_EVERY;
@@ -16,21 +17,22 @@ use tokio::task::JoinSet;
 /// How long a lookup or a connection may take.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How often a controller tries the addresses of a living broker until one accepts.
+/// How often a controller tries the addresses of a live broker until one accepts.
 const SEARCH_EVERY: Duration = Duration::from_secs(10);
 
 /// The probes of all brokers, by Raft id and broker epoch.
 #[derive(Default)]
 pub(super) struct Probes(BTreeMap<(u64, i64), Probe>);
 
-/// Its task ends when it is dropped.
+/// The probe of one broker. Dropping it ends its task.
 struct Probe {
     has_stream: watch::Sender<bool>,
     _task: JoinSet<()>,
 }
 
 impl Probes {
-    /// Follows the metadata and the streams. If a broker lacks the `listener` for brokers, any other may serve.
+    /// Updates the probes from the metadata and the open streams. If a broker lacks the inter-broker `listener`, its
+    /// other listeners are tried.
     pub(super) fn update(
         &mut self,
         image: &Image,
@@ -68,7 +70,7 @@ impl Probe {
             let Some(at) = search(&addresses, &mut changes).await else { return };
             while changes.wait_for(|has_stream| !has_stream).await.is_ok() {
                 if matches!(connect(at, PROBE_TIMEOUT).await, Err(Unreached::Refused)) {
-                    // Without room it is told after the next attempt.
+                    // If the queue is full, the next attempt reports it.
                     let _ = inputs.try_send(Input::BrokerGone(raft_id));
                 }
                 tokio::time::sleep(ASK_EVERY).await;
@@ -78,7 +80,7 @@ impl Probe {
     }
 }
 
-/// The first address that accepts a connection while the broker lives.
+/// The first address that accepts a connection while the broker is alive.
 async fn search(
     addresses: &[String],
     has_stream: &mut watch::Receiver<bool>,

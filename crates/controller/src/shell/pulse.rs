@@ -1,7 +1,7 @@
 //! Keeps a node's heartbeats going while the controller's thread decides or applies a large change.
 //!
-//! At each tick that thread leaves the messages here that say "I live". If it misses ticks, the network's thread sends
-//! them. They promise nothing about the log, so Raft takes them like any message that comes late or twice.
+//! At each tick that thread stores its keep-alive messages here. If it misses ticks, the network thread sends them.
+//! They claim nothing about the log, so Raft treats them like any delayed or duplicate message.
 
 use super::handle::{SessionAnswer, Shared, lock};
 use super::links::Links;
@@ -14,10 +14,11 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-/// The controller's thread counts as busy if its last tick is so old.
+/// The controller's thread counts as busy if its last tick is at least this old.
 const BUSY_MIN: Duration = TICK.saturating_mul(2);
 
-/// After so long it counts as stuck, and the node falls silent. A change of a million partitions takes about 10 s.
+/// After this long the thread counts as stuck, and the node stops sending heartbeats. A change of a million partitions
+/// takes about 10 s.
 const BUSY_MAX: Duration = Duration::from_secs(30);
 
 /// The links of a member, shared between its threads.
@@ -27,7 +28,7 @@ pub(super) struct Pulse {
     runtime: Handle,
 }
 
-/// The state of the controller's thread at one time.
+/// A snapshot of the controller thread's state.
 struct Note {
     at: Instant,
     /// The term and the leader.
@@ -51,21 +52,21 @@ impl Pulse {
         lock(&self.links)
     }
 
-    /// The controller's thread is at work.
+    /// Records that the controller's thread is making progress, and stores new keep-alive messages.
     pub(super) fn renew<T>(&self, driver: &Driver<T>) {
         let (leadership, signs) = (driver.leadership(), driver.signs_of_life());
         let note = Note { at: Instant::now(), leadership, raft_id: driver.raft_id(), signs };
         *lock(&self.note) = Some(note);
     }
 
-    /// Renews the note after an election, because a large change often follows before the next tick.
+    /// Refreshes the stored state after an election, because a large change often follows before the next tick.
     pub(super) fn follow<T>(&self, driver: &Driver<T>) {
         if lock(&self.note).as_ref().is_some_and(|note| note.leadership != driver.leadership()) {
             self.renew(driver);
         }
     }
 
-    /// The controller stops, so the others must not wait for it.
+    /// Stops the keep-alive messages at shutdown, so that the other nodes do not wait for this one.
     pub(super) fn stop(&self) {
         *lock(&self.note) = None;
     }
@@ -91,7 +92,7 @@ async fn stand_in(pulse: Weak<Pulse>, shared: Arc<Shared>) {
     loop {
         tokio::time::sleep(TICK).await;
         let Some(pulse) = pulse.upgrade() else { return };
-        // Then the thread may wait for the disk, for example to write a log line.
+        // If the disk hangs, the controller's thread may be blocked on it, for example to write a log line.
         if lock(&shared.disk).hangs() {
             continue;
         }

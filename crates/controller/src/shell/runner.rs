@@ -1,4 +1,4 @@
-//! The controller's own thread: takes commands in, drains what waits, and has the driver work.
+//! The controller's thread: it receives commands, drains the queue, and runs the driver.
 
 use super::gate::{Input, refuse};
 use super::handle::{Answer, Ask, OnCommitted, Request, Shared, Target, lock, stopped};
@@ -24,34 +24,34 @@ use tokio::time::Instant;
 /// How often a write is tried again while the disk is full.
 const FULL_RETRY: Duration = Duration::from_millis(500);
 
-/// Pieces of snapshots that are read for other voters at a time.
+/// The limit of concurrent snapshot chunk reads for other voters.
 const READS_MAX: usize = 16;
 
-/// Commands decided between two writes.
+/// The maximum number of commands decided between two writes.
 const BATCH_MAX: usize = 1_000;
 
 /// Ticks without a leader after which a node warns: longer than an election takes.
 const LEADERLESS_TICKS: u32 = 30;
 
-/// How long a leader that stops waits until another voter leads.
+/// How long a stopping leader waits for another voter to take over.
 const HAND_OVER_MAX: Duration = Duration::from_secs(1);
 
-/// Commands that wait for an active controller.
+/// The maximum number of commands that wait for an active controller.
 const LEADERLESS_MAX: usize = 1_000;
 
-/// The reason for refusing input that names another quorum.
+/// The reason for rejecting input that names another quorum.
 const OTHER_CLUSTER: &str = "from another cluster";
 
 /// A controller did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// What was found cannot be used, or nothing be written.
+    /// The stored metadata is unusable, or the directory cannot be written.
     #[error(transparent)]
     Open(#[from] OpenError),
-    /// The system gives no random bytes.
+    /// The OS failed to provide random bytes.
     #[error("no random bytes: {0}")]
     Random(getrandom::Error),
-    /// The system starts no thread.
+    /// The OS failed to start a thread.
     #[error("cannot start the controller's thread: {0}")]
     Thread(std::io::Error),
 }
@@ -64,7 +64,7 @@ pub(super) struct Runner {
     leaderless: Vec<Request>,
 }
 
-/// What the driver sees of the process.
+/// The driver's interface to the rest of the process.
 pub(super) struct World {
     on_committed: OnCommitted,
     shared: Arc<Shared>,
@@ -74,20 +74,20 @@ pub(super) struct World {
     peers: Option<Peers>,
 }
 
-/// The other voters, and what comes from them.
+/// The connections to the other voters, and the inputs from them.
 struct Peers {
     pulse: Arc<Pulse>,
     inputs: mpsc::Receiver<Input>,
-    /// A permit for each piece of a snapshot that is being read.
+    /// A permit for each snapshot chunk that is being read.
     reads: Arc<Semaphore>,
     /// Ticks without a leader.
     leaderless_ticks: u32,
-    /// Whether this node asks the others at the next tick. It does so at every second one.
+    /// Whether this node polls the others at the next tick. It polls at every second tick.
     asks_next: bool,
 }
 
 impl Peers {
-    /// A tick has passed.
+    /// Does the periodic work of one tick.
     fn tick(&mut self, driver: &Driver<Answer>) {
         self.pulse.renew(driver);
         self.route(driver);
@@ -117,8 +117,7 @@ impl Peers {
         self.pulse.links().route(controllers);
     }
 
-    /// Reads a piece of a snapshot on another thread. Without a permit the answer ends, and the peer asks
-    /// again.
+    /// Reads a snapshot chunk on another thread. If no permit is free, the response stream closes and the peer retries.
     fn read(&self, job: PieceJob, answer: mpsc::Sender<Result<SnapshotChunk, tonic::Status>>) {
         let Ok(permit) = Arc::clone(&self.reads).try_acquire_owned() else { return };
         tokio::task::spawn_blocking(move || {
@@ -190,13 +189,13 @@ impl Surroundings for World {
         let (sender, receiver) = oneshot::channel();
         let thread = std::thread::Builder::new().name("headwater-snapshot".to_owned());
         let started = thread.spawn(move || {
-            // Nobody listens any more where the controller has failed.
+            // The receiver is gone if the controller has failed.
             let _ = sender.send(job.run());
         });
         if let Err(error) = started {
             tracing::warn!(%error, "no thread for a metadata snapshot");
         }
-        // Without a thread its sender is gone, which tells the same way that nothing was written.
+        // If the thread did not start, the dropped sender signals that no snapshot was written.
         self.snapshot = Some(receiver);
     }
 
@@ -220,7 +219,7 @@ impl Surroundings for World {
         let Some(peers) = &self.peers else { return Some(job.run()) };
         let inputs = peers.pulse.links().inputs().clone();
         tokio::task::spawn_blocking(move || {
-            // Nobody listens any more where the controller has failed.
+            // The receiver is gone if the controller has failed.
             let _ = inputs.blocking_send(Input::Ended(job.run()));
         });
         None
@@ -228,7 +227,7 @@ impl Surroundings for World {
 }
 
 impl Runner {
-    /// Opens the folder and replays it. The only voter elects itself on the way.
+    /// Opens the metadata directory and replays the log. The only voter also elects itself.
     pub(super) fn open(
         options: ControllerOptions,
         on_committed: OnCommitted,
@@ -240,7 +239,7 @@ impl Runner {
         Ok(Self::new(driver, world))
     }
 
-    /// Opens the folder of a member of a larger quorum; must be called within a runtime.
+    /// Opens the metadata directory of a member of a larger quorum. Must be called within a runtime.
     pub(super) fn open_member(
         options: ControllerOptions,
         membership: Membership,
@@ -258,7 +257,7 @@ impl Runner {
         runner
     }
 
-    /// Has brokers fenced that send no heartbeat for so long.
+    /// Enables fencing of brokers that send no heartbeat for `timeout`.
     pub(super) fn keep_sessions(&mut self, timeout: Duration) {
         let ticks = timeout.as_millis().div_ceil(TICK.as_millis());
         self.driver.keep_sessions(u32::try_from(ticks).unwrap_or(u32::MAX));
@@ -275,8 +274,8 @@ impl Runner {
         }
     }
 
-    /// The same for a member. Another thread runs the tasks of `network`, so that pings and heartbeats never wait for
-    /// a decision.
+    /// Like `run`, for a quorum member. Another thread runs the tasks of `network`, so that pings and heartbeats never
+    /// wait for a decision.
     pub(super) fn run_in(
         mut self,
         network: &tokio::runtime::Runtime,
@@ -301,14 +300,15 @@ impl Runner {
             tracing::warn!(%error, "the metadata directory was not closed cleanly");
         }
         Self::refuse_all(&mut requests);
-        // Other voters may still commit the commands that wait. A lone voter is the only one that could.
+        // Other voters may still commit the pending commands, so their outcome is unknown. That cannot happen with a
+        // single voter.
         let outcome = if self.driver.has_peers() { unknown_outcome } else { stopped };
         for answer in self.driver.give_up() {
             answer(Err(outcome()));
         }
     }
 
-    /// Answers all commands that the controller will never take.
+    /// Closes the queue and rejects all commands in it.
     pub(super) fn refuse_all(requests: &mut mpsc::Receiver<Ask>) {
         requests.close();
         while let Ok(request) = requests.try_recv() {
@@ -319,7 +319,7 @@ impl Runner {
     async fn serve(&mut self, requests: &mut mpsc::Receiver<Ask>) -> Result<(), DriveError> {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        // It outlives a turn of the loop, because peers and ticks begin new turns all the time.
+        // Declared outside the loop, or every peer message and tick would reset the deadline.
         let mut retry_at = Instant::now();
         loop {
             let (peers, is_connected) = (self.driver.has_peers(), self.world.peers.is_some());
@@ -329,10 +329,10 @@ impl Runner {
                 retry_at = Instant::now() + FULL_RETRY;
             }
             let first = tokio::select! {
-                // A member still passes commands on to the active controller.
+                // A member with a full disk still forwards commands to the active controller.
                 request = requests.recv(), if !full || peers => request,
                 () = tokio::time::sleep_until(retry_at), if full => {
-                    // An active controller that cannot write learns of no decision, not even of its own.
+                    // An active controller that cannot write never sees a decision commit, not even its own.
                     if self.driver.hand_over() {
                         tracing::warn!("another controller is asked to lead: this one has no room for metadata");
                     }
@@ -352,7 +352,7 @@ impl Runner {
                     self.work()?;
                     continue;
                 }
-                // Without a listener no other node can come, so no tick wakes an idle process.
+                // Without a listener no other node can join, so an idle process needs no ticks.
                 _ = ticks.tick(), if is_connected => {
                     self.driver.note_disk(*lock(&shared.disk));
                     self.driver.tick();
@@ -374,7 +374,7 @@ impl Runner {
         }
     }
 
-    /// Carries out what came before the end.
+    /// Completes the work that was queued before the shutdown.
     async fn finish(&mut self, requests: &mut mpsc::Receiver<Ask>) -> Result<(), DriveError> {
         requests.close();
         while let Ok(request) = requests.try_recv() {
@@ -390,7 +390,7 @@ impl Runner {
             self.driver.snapshot_ended(written, now_ms());
             self.work()?;
         }
-        // Another thread may have the folder.
+        // A disk job on another thread may still own the metadata directory.
         while self.driver.is_folder_away() && self.world.peers.is_some() {
             if let input @ Input::Ended(_) = next_input(&mut self.world.peers).await {
                 self.handle(input)?;
@@ -399,7 +399,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Has another voter lead before this one stops, so that the quorum is not without a leader.
+    /// Transfers leadership to another voter before this one stops, so that the quorum keeps a leader.
     async fn hand_over(&mut self) -> Result<(), DriveError> {
         if !self.driver.hand_over() {
             return Ok(());
@@ -418,7 +418,7 @@ impl Runner {
         Ok(())
     }
 
-    /// Takes in what has come from another voter, or from the disk.
+    /// Handles an input from another voter or from the disk.
     fn handle(&mut self, input: Input) -> Result<(), DriveError> {
         let Self { driver, world, .. } = self;
         match input {
@@ -471,7 +471,7 @@ impl Runner {
                 };
                 let shared = Arc::clone(&world.shared);
                 let answer = move |outcome: Result<_, _>| {
-                    // The decision is committed here by now.
+                    // This node has already committed the command, so the image includes it.
                     let offset = lock(&shared.image).position().end.0;
                     let reply_bytes = encode_outcome(&outcome).into();
                     let response =
@@ -523,7 +523,7 @@ impl Runner {
             Some(leader) if leader != self.driver.raft_id() => {
                 pulse.links().forward(leader, request, self.world.shared.applied.subscribe());
             }
-            // This node leads as soon as it has applied all that earlier leaders have committed.
+            // An elected node becomes active once it has applied everything that earlier leaders committed.
             _ if self.leaderless.len() < LEADERLESS_MAX => self.leaderless.push(request),
             _ => request.caller.answer(Err(overloaded())),
         }
@@ -533,7 +533,7 @@ impl Runner {
         self.driver.take(request.caller.into_answer(), &request.command, &mut self.world);
     }
 
-    /// Tries commands again that wait for an active controller.
+    /// Retries the commands that wait for an active controller.
     fn look_for_leader(&mut self) {
         for request in std::mem::take(&mut self.leaderless) {
             self.take(request);
@@ -544,7 +544,7 @@ impl Runner {
         if let Some(peers) = &self.world.peers {
             peers.pulse.follow(&self.driver);
         }
-        // A lone voter commits within this call.
+        // Measure first, because a single voter commits within `work`.
         self.measure();
         self.driver.work(&mut self.world)?;
         self.tell();
@@ -584,7 +584,7 @@ fn log_changes(before: &QuorumStatus, now: &QuorumStatus) {
     }
 }
 
-/// The reason under which a refused message is counted and logged.
+/// The reason under which a rejected message is counted and logged.
 fn reason_of(error: &MessageError) -> &'static str {
     match error {
         MessageError::OtherCluster { .. } => OTHER_CLUSTER,
@@ -595,7 +595,7 @@ fn reason_of(error: &MessageError) -> &'static str {
     }
 }
 
-/// Waits for the next input of the other voters, forever where there are none.
+/// Waits for the next input from the other voters. Never returns if there are none.
 async fn next_input(peers: &mut Option<Peers>) -> Input {
     let input = match peers {
         Some(peers) => peers.inputs.recv().await,
@@ -607,7 +607,7 @@ async fn next_input(peers: &mut Option<Peers>) -> Input {
     }
 }
 
-/// Waits for a snapshot, forever where none is being written.
+/// Waits for the snapshot that is being written. Never returns if there is none.
 async fn finished(
     snapshot: &mut Option<oneshot::Receiver<Result<WrittenSnapshot, StorageError>>>,
 ) -> Result<WrittenSnapshot, StorageError> {
@@ -624,8 +624,8 @@ fn now_ms() -> i64 {
     i64::try_from(since.as_millis()).unwrap_or(i64::MAX)
 }
 
-/// 16 random bytes. Where the system gives none any more, the clock must do: ids are compared with
-/// those that exist before they are used.
+/// 16 random bytes. If the OS provides none, the clock is good enough, because ids are checked for collisions before
+/// use.
 pub(super) fn random_id() -> [u8; 16] {
     let mut bytes = [0; 16];
     if getrandom::fill(&mut bytes).is_err() {

@@ -1,4 +1,4 @@
-//! Whole controllers in folders of their own.
+//! Tests of whole controllers, each in its own directory.
 
 use super::*;
 use crate::core::{Committed, SnapshotEvery};
@@ -70,7 +70,7 @@ impl Running {
         image
     }
 
-    /// What a crash at this moment leaves, in a folder of its own.
+    /// Copies the files that a crash at this moment would leave into a new directory.
     fn crashed_copy(&self, folder: &Path) -> tempfile::TempDir {
         let copy = tempfile::tempdir().unwrap();
         let from = folder.join("__cluster_metadata-0");
@@ -118,7 +118,7 @@ fn everything_is_there_again_after_a_stop_and_after_a_crash() {
     let reply = running.ask(create(["a".into(), "b".into(), "not good".into()])).unwrap();
     let CommandReply::TopicsCreated(results) = reply else { panic!("{reply:?}") };
     assert_eq!(results.iter().filter(|result| result.is_ok()).count(), 2);
-    // An answer never comes before the image that it speaks of.
+    // The image with a change is always published before the response.
     assert!(running.handle.image().topic_named("a").is_some());
     let before = running.stop();
 
@@ -175,7 +175,7 @@ fn ten_thousand_topics_and_a_log_that_stays_short() {
 
     let running = start(small);
     assert_eq!(content(&running.handle.image()), content(&before));
-    // The first thing said at start was the snapshot, as one delta from nothing.
+    // The first update after the start is the snapshot, as one delta from an empty image.
     let followed = running.followed.lock().unwrap();
     assert!(followed[0].delta.topics_created.len() > 10_000);
     drop(followed);

@@ -5,13 +5,13 @@ use headwater_types::EndOffset;
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-/// The figures cover the present window and the one before, as with Kafka's defaults.
+/// The metrics cover the current and the previous window, as with Kafka's defaults.
 const WINDOW: Duration = Duration::from_secs(30);
 
-/// Appends that are timed at once. Further ones are only counted.
+/// The maximum number of appends that are timed at once. Further ones are only counted.
 const TIMED_MAX: usize = 1_024;
 
-/// The speed of the quorum in the last 30 to 60 s, as this node has seen it. A figure without a sample is 0.
+/// The quorum's latencies and append rate in the last 30 to 60 s, as seen by this node. A value without samples is 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct RaftTimings {
@@ -54,7 +54,7 @@ struct Samples {
 }
 
 impl Stopwatch {
-    /// Notes the controller's state.
+    /// Records the controller's current state.
     pub(super) fn note(&mut self, own: &RaftMetrics, now: Instant) {
         self.advance(now);
         match own.state {

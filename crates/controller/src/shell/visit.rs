@@ -1,6 +1,7 @@
 //! Calls to the controllers of a cluster on behalf of a node that does not run yet.
 //!
-//! The question carries a record that belongs to no quorum and asks to join none, so it changes nothing at a controller.
+//! The request carries a record that names no quorum and does not ask to join one, so it changes nothing on a
+//! controller.
 
 use super::links::no_leader;
 use crate::core::MEMBERS_MAX;
@@ -23,7 +24,7 @@ use tokio::time::{Instant, sleep, timeout};
 /// How long a controller may take to answer a tool.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// How long a command waits for an active controller. The node that has just stopped may have led.
+/// How long a command waits for an active controller. The node that has just stopped may have been the leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pause between two searches for the active controller.
@@ -36,7 +37,7 @@ pub struct OtherControllers {
     recorded: BTreeMap<BrokerId, Endpoint>,
     credentials: Arc<Credentials>,
     addresses: BTreeSet<String>,
-    /// The address of the controller that has taken the last command.
+    /// The address of the controller that accepted the last command.
     active: Option<String>,
 }
 
@@ -65,7 +66,7 @@ impl OtherControllers {
     /// caller counts too, and so does any open port of a listener with TLS or SASL.
     ///
     /// # Errors
-    /// The system refuses a thread or a file handle.
+    /// The OS cannot provide a thread or a file handle.
     pub fn running(&self) -> io::Result<BTreeMap<BrokerId, String>> {
         let answers = block_on(ask(&self.own, &self.addresses, &self.credentials, ANSWER_TIMEOUT))?;
         let closed = self.recorded.iter().filter(|(_, endpoint)| {
@@ -82,10 +83,10 @@ impl OtherControllers {
         Ok(closed.map(|(node, endpoint)| (*node, endpoint.address())).chain(open).collect())
     }
 
-    /// Has the active controller of the node's quorum decide a command.
+    /// Submits a command to the active controller of the node's quorum.
     ///
     /// # Errors
-    /// The controller's refusal. `NotController` if none is active, and `RequestTimedOut` if the outcome is unknown.
+    /// The controller's error. `NotController` if none is active, and `RequestTimedOut` if the outcome is unknown.
     /// `ClusterAuthorizationFailed` if the controllers reject the caller.
     pub fn submit(&mut self, command: &Command) -> Result<CommandReply, CommandError> {
         let request = CommandRequest {
@@ -132,8 +133,9 @@ impl OtherControllers {
     }
 }
 
-/// Why a recovered node must not begin its quorum, if it must not. It asks before it leads anything, because clients would
-/// keep its epochs, and because members of release 0.1.0 stop when they see its own record.
+/// Returns the reason, if any, why a recovered node must not start its quorum. The node checks before it leads
+/// anything, because clients would cache its epochs, and because members on release 0.1.0 stop when they see its
+/// record.
 pub(super) async fn check_survivor(
     own: &Report,
     credentials: &Arc<Credentials>,
@@ -150,10 +152,10 @@ pub(super) async fn check_survivor(
     answers.reports.iter().find_map(|(.., other)| refusal_of_survivor(own, other)).or(unknown)
 }
 
-/// The outcome of a question to several addresses.
+/// The results of a request to several addresses.
 #[derive(Default)]
 struct Answers {
-    /// Of the controllers that have metadata of the node's cluster.
+    /// The reports of the controllers that have metadata of the node's cluster.
     reports: Vec<(String, Peer, Report)>,
     problems: BTreeMap<String, Unreached>,
 }
@@ -220,7 +222,7 @@ fn block_on<T: Send>(calls: impl Future<Output = T> + Send) -> io::Result<T> {
         let thread = std::thread::Builder::new().spawn_scoped(scope, || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
             let outcome = runtime.block_on(calls);
-            // The lookup of a name may hang.
+            // A DNS lookup may hang.
             runtime.shutdown_background();
             Ok(outcome)
         })?;

@@ -1,8 +1,8 @@
 //! One Raft entry as one Kafka batch of one record.
 //!
-//! The batch is not compressed: base offset = index - 1, leader epoch = term. The record's value is
-//! the entry's data; it has no key, or one byte that names the kind where that is not metadata. So
-//! Kafka's own tools can list the metadata log, if not understand it.
+//! The batch is not compressed: base offset = index - 1, leader epoch = term. The record's value is the entry's data. A
+//! metadata entry has no key, and other entries have a one-byte key that names their kind. So Kafka's tools can list
+//! the metadata log, although they cannot decode it.
 
 use crate::core::{EntryKind, LogEntry};
 use bytes::Bytes;
@@ -11,10 +11,10 @@ use headwater_protocol::records::{
     ReceivedBatches, ValidBatch,
 };
 
-/// A batch that holds no entry.
+/// Why a batch is not a valid Raft entry.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum BatchError {
-    /// It is no batch, or its checksum is wrong.
+    /// The batch is malformed, or its checksum is wrong.
     #[error(transparent)]
     Codec(#[from] CodecError),
     /// It was not written by us.
@@ -22,7 +22,7 @@ pub enum BatchError {
     Foreign(&'static str),
 }
 
-/// The batch of an entry.
+/// Encodes an entry as a batch.
 pub(super) fn encode(entry: &LogEntry, now_ms: i64) -> Result<ValidBatch, BatchError> {
     let options = BatchOptions {
         compression: Codec::None.into(),
@@ -41,7 +41,7 @@ pub(super) fn encode(entry: &LogEntry, now_ms: i64) -> Result<ValidBatch, BatchE
     Ok(builder.finish()?)
 }
 
-/// The entries of a run of batches.
+/// Decodes consecutive batches into entries.
 pub(super) fn decode(bytes: Bytes) -> Result<Vec<LogEntry>, BatchError> {
     let batches = ReceivedBatches::parse(bytes, BatchLimits::NONE)?;
     batches.into_iter().map(|batch| decode_one(&batch.validate()?)).collect()

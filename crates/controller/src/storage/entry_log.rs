@@ -1,4 +1,4 @@
-//! Where Raft's entries last: a partition's log in Kafka's format.
+//! Durable storage for Raft entries: a partition log in Kafka's format.
 
 use super::StorageError;
 use super::batch;
@@ -11,22 +11,22 @@ use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, Uuid};
 use std::path::Path;
 use std::sync::Arc;
 
-/// The topic that the folder is named after, as in Kafka.
+/// The topic that the metadata directory is named after, as in Kafka.
 pub const METADATA_TOPIC: &str = "__cluster_metadata";
 
 /// Kafka's fixed id of that topic.
 pub const METADATA_TOPIC_ID: Uuid = Uuid([0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1]);
 
-/// Bytes of one segment. Every snapshot begins a new one, so they are small all the same; but what
-/// is appended at once must fit.
+/// The segment size limit. Segments stay small, because every snapshot rolls a new one, but the largest single append
+/// must fit.
 const SEGMENT_BYTES: u32 = 1 << 30;
 
-/// Bytes of one batch: the largest entry and what frames it.
+/// The batch size limit: the largest entry plus framing.
 const BATCH_BYTES_MAX: u32 = ENTRY_BYTES_MAX as u32 + 1024;
 
 const _: () = assert!(UNCOMMITTED_BYTES_MAX + (ENTRY_BYTES_MAX as u64) < SEGMENT_BYTES as u64 / 2);
 
-/// Bytes read at a time at start.
+/// The size of each read at startup.
 const READ_BYTES: usize = 4 * 1024 * 1024;
 
 /// The log of the metadata partition.
@@ -37,7 +37,7 @@ pub(super) struct EntryLog {
 }
 
 impl EntryLog {
-    /// Opens the log; all of it is checked.
+    /// Opens the log and validates all of it.
     pub(super) fn open(
         disk: Arc<dyn Disk>,
         folder: &Path,
@@ -69,7 +69,7 @@ impl EntryLog {
         Ok(Self { disk, log })
     }
 
-    /// The index of the first entry that is there, and of the one that would come next.
+    /// The index of the first stored entry, and the index of the next entry to append.
     pub(super) fn range(&self) -> (u64, u64) {
         (index_of(self.log.log_start()), index_of(self.log.log_end().next()))
     }
@@ -93,8 +93,7 @@ impl EntryLog {
         Ok(entries)
     }
 
-    /// Appends entries and makes them durable; what is there from the first one's index on is cut
-    /// off before.
+    /// Appends entries and makes them durable. Existing entries from the first new index on are truncated first.
     pub(super) fn append(&mut self, entries: &[LogEntry], now_ms: i64) -> Result<(), StorageError> {
         let Some(first) = entries.first() else { return Ok(()) };
         let (_, next) = self.range();
@@ -128,21 +127,22 @@ impl EntryLog {
         Ok(())
     }
 
-    /// Starts the log anew behind an entry.
+    /// Discards the whole log, and restarts it after entry `index`.
     pub(super) fn restart_behind(&mut self, index: u64, now_ms: i64) -> Result<(), StorageError> {
         let start = Offset(offset_of(index.saturating_add(1)));
         self.log.truncate_fully_and_start_at(start, now_ms)?;
         Ok(())
     }
 
-    /// Begins a new segment: what is in those before can be deleted as a whole.
+    /// Rolls a new segment, so that the earlier segments can be deleted whole.
     pub(super) fn roll(&mut self, now_ms: i64) -> Result<(), StorageError> {
         self.log.roll(now_ms)?;
-        // Another thread syncs the folder for the snapshot. If that fails, the segment's name must be durable already.
+        // Another thread syncs the directory for the snapshot. The segment's name must already be durable in case that
+        // sync fails.
         self.sync()
     }
 
-    /// Deletes segments that hold nothing behind an entry.
+    /// Deletes the segments that hold no entry after `index`.
     pub(super) fn delete_to(&mut self, index: u64, now_ms: i64) -> Result<(), StorageError> {
         let before = Offset(offset_of(index.saturating_add(1)));
         let end = self.log.log_end();
@@ -151,7 +151,7 @@ impl EntryLog {
         }
         self.log.delete_records(before, end)?;
         self.log.apply_retention(now_ms, end)?;
-        // Once more: what the first call took out, the second one removes.
+        // The first call only detaches the segments. The second one deletes their files.
         self.log.apply_retention(now_ms, end)?;
         Ok(())
     }
@@ -161,7 +161,7 @@ impl EntryLog {
         self.log.size_bytes()
     }
 
-    /// Leaves the files as a clean start likes to find them.
+    /// Syncs the log and closes it cleanly.
     pub(super) fn close(&mut self) -> Result<(), StorageError> {
         self.sync()?;
         self.log.close_clean()?;

@@ -1,11 +1,11 @@
 //! Raft's own state (term, vote, commit) in a file of two slots.
 //!
-//! Slots are written in turn, each with a number and a checksum, so a torn write damages one slot
-//! and leaves the other, older one. That one is then the right one to go on from: a write that was
-//! not synced has promised nothing to anybody.
+//! The slots are written alternately, each with a sequence number and a checksum, so a torn write damages one slot and
+//! leaves the older one intact. It is safe to continue from the older one, because the node never acknowledges a write
+//! before it is synced.
 //!
-//! A slot that is damaged later looks like a torn one. So a term or a vote is written to both slots before it counts. The commit
-//! index may lag, and needs only one.
+//! A slot that is damaged later looks like a torn one. So a term or a vote is written to both slots before it takes
+//! effect. The commit index may lag, and needs only one slot.
 
 use super::StorageError;
 use crate::core::HardState;
@@ -14,31 +14,31 @@ use headwater_log::{Disk, DiskFile, DiskTask, OpenMode, read_whole};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// The file of a metadata folder that holds the term, the vote and the commit index.
+/// The file in the metadata directory that holds the term, the vote and the commit index.
 pub const RAFT_STATE_FILE: &str = "raft-state";
 /// First bytes of a slot; the last one is the format's version.
 const MAGIC: [u8; 8] = *b"HWRAFT\0\x01";
 /// Magic, number, term, vote, commit, checksum.
 const SLOT_BYTES: usize = 8 + 4 * 8 + 4;
-/// Slots of the file.
+/// The number of slots in the file.
 const SLOTS: usize = 2;
-/// Distance of the slots: no device writes both in one piece.
+/// The distance between the slots, so that they never share a disk sector.
 const SLOT_DISTANCE: u64 = 4096;
 
 /// The open file.
 #[derive(Debug)]
 pub(super) struct HardStateFile {
     file: Arc<dyn DiskFile>,
-    /// Of the newest slot; odd numbers live in the second slot.
+    /// The sequence number of the newest slot. Odd numbers go into the second slot.
     number: u64,
     state: HardState,
-    /// How many slots hold its term and its vote.
+    /// How many slots hold the term and vote of `state`.
     copies: usize,
 }
 
 impl HardStateFile {
-    /// Opens the file, or creates it. `None` as state means that nothing was ever written to it
-    /// durably: it is new (and its folder not synced yet), or its very first write was torn.
+    /// Opens or creates the file. The state is `None` if nothing was ever written durably: the file is new (and its
+    /// directory not synced yet), or its first write was torn.
     pub(super) fn open(
         disk: &dyn Disk,
         folder: &Path,
@@ -86,14 +86,14 @@ impl HardStateFile {
     }
 }
 
-/// Whether a folder has a voter's promises, readable or damaged. There are none in a file that is empty
-/// or whose first write was torn: a start that was aborted leaves it.
+/// Whether a directory holds a voter's hard state, readable or damaged. A file that is empty or whose first write was
+/// torn holds none; an aborted start leaves such a file.
 pub(crate) fn has_votes(disk: &dyn Disk, folder: &Path) -> Result<bool, StorageError> {
     let content = read_whole(disk, &path(folder), 2 * SLOT_DISTANCE)?;
     Ok(content.is_some_and(|bytes| newest(&bytes).is_some() || !first_write_torn(&bytes)))
 }
 
-/// The commit index in a folder's file; 0 if there is none that can be read.
+/// The commit index stored in a directory, or 0 if none can be read.
 pub(super) fn committed(disk: &dyn Disk, folder: &Path) -> Result<u64, StorageError> {
     let content = read_whole(disk, &path(folder), 2 * SLOT_DISTANCE)?;
     Ok(content.as_deref().and_then(newest).map_or(0, |(_, state)| state.commit))
@@ -108,7 +108,7 @@ pub(crate) fn begin_votes(disk: &dyn Disk, folder: &Path) -> Result<(), StorageE
     Ok(())
 }
 
-/// Where the file of a folder is, for messages and tests.
+/// The path of the file in a directory, for messages and tests.
 pub(super) fn path(folder: &Path) -> PathBuf {
     folder.join(RAFT_STATE_FILE)
 }
@@ -129,18 +129,18 @@ fn is_same_promise(one: HardState, other: HardState) -> bool {
     (one.term, one.vote) == (other.term, other.vote)
 }
 
-/// The slots that are whole, each with its number.
+/// The intact slots, each with its sequence number.
 fn slots(content: &[u8]) -> impl Iterator<Item = (u64, HardState)> {
     content.chunks(SLOT_DISTANCE as usize).take(SLOTS).filter_map(read_slot)
 }
 
-/// The one with the highest number.
+/// The intact slot with the highest sequence number.
 fn newest(content: &[u8]) -> Option<(u64, HardState)> {
     slots(content).max_by_key(|(number, _)| *number)
 }
 
-/// Whether there is nothing yet in the slot that the second write goes to: then the first one was
-/// not synced, or the second would have come.
+/// Whether the slot for the second write is still empty. Then the first write was never synced, or the second would
+/// have followed.
 fn first_write_torn(content: &[u8]) -> bool {
     content.iter().take(SLOT_DISTANCE as usize).all(|&byte| byte == 0)
 }

@@ -1,4 +1,5 @@
-//! Finds damage to committed entries before the log is opened, because opening cuts the log at its first damaged entry.
+//! Finds damage to committed entries before the log is opened, because opening truncates the log at its first damaged
+//! entry.
 
 use super::{METADATA_TOPIC, StorageError, hard_state, snapshot};
 use headwater_log::check::{CheckOptions, Severity, Surroundings, check_partition, find_first_gap};
@@ -15,13 +16,13 @@ use std::path::{Path, PathBuf};
 )]
 #[non_exhaustive]
 pub struct LostEntries {
-    /// The metadata folder.
+    /// The metadata directory.
     pub folder: PathBuf,
     /// The last entry that is known to be committed.
     pub committed: u64,
 }
 
-/// Checks the metadata log within a log folder, and changes no entry.
+/// Checks the metadata log in a log directory without changing any entry.
 ///
 /// # Errors
 /// A file cannot be read.
@@ -43,20 +44,23 @@ pub fn find_lost_entries(
     let report = check_partition(disk, &folder, &around, CheckOptions::default(), &mut |_| {})?;
     let damage = report.findings.iter().filter(|finding| finding.severity() == Severity::Damage);
     let is_damaged = damage.filter_map(|finding| finding.offsets).any(|lost| lost.first.0 < end.0);
-    // Behind the committed entries a power cut may leave a gap, because the sectors of one write reach the disk in any order.
+    // A power cut may leave a gap after the committed entries, because the sectors of one write reach the disk in any
+    // order.
     let has_gap =
         report.gaps > 0 && find_first_gap(disk, &folder)?.is_some_and(|first| end.covers(first));
     if !is_damaged && !has_gap {
         return Ok(None);
     }
-    // The opening would cut the later entries too. This node may have acknowledged them, and a leader may count on that.
+    // Opening the log would truncate the later entries too. This node may have acknowledged them, and a leader may rely
+    // on that.
     let last = committed.max(report.end.0.unsigned_abs());
     let mut covering = snapshots.into_iter().filter(|file| file.index >= last);
     let is_covered = covering.any(|file| snapshot::read(disk, &file).is_ok());
     Ok((!is_covered).then_some(LostEntries { folder, committed }))
 }
 
-/// The same before the log is opened. If entries are lost, it removes the segments that the newest snapshot covers, and checks again.
+/// Like `find_lost_entries`, for use before the log is opened. If entries are lost, it removes the segments that the
+/// newest snapshot covers, and checks again.
 ///
 /// # Errors
 /// A file cannot be read or removed.
@@ -70,7 +74,7 @@ pub fn salvage(disk: &dyn Disk, log_folder: &Path) -> Result<Option<LostEntries>
     let mut names: Vec<String> = disk.list(&lost.folder)?.into_iter().map(|one| one.name).collect();
     names.retain(|name| base_of(name).is_some_and(|base| base <= newest.index));
     names.sort();
-    // The last of them holds the first entry behind the snapshot.
+    // Keep the last segment, because it holds the first entry after the snapshot.
     names.pop();
     // After a kill, the snapshot's name may not be durable yet.
     disk.run(&DiskTask::SyncFolder(lost.folder.clone()))?;

@@ -1,4 +1,4 @@
-//! Where the controller's state lasts: one folder with the log, Raft's own state, and snapshots.
+//! The controller's durable state: one directory with the log, Raft's hard state, and snapshots.
 //!
 //! Two snapshots are kept, and the log from the older one on: should the newer one prove
 //! unreadable, the older one and a longer log give the same image.
@@ -38,10 +38,10 @@ use std::sync::Arc;
 /// The file in which Kafka's controller keeps its vote.
 const KAFKA_QUORUM_STATE: &str = "quorum-state";
 
-/// Snapshots that are kept.
+/// The number of snapshots to keep.
 const SNAPSHOTS_KEPT: usize = 2;
 
-/// The folder cannot be read or written.
+/// The metadata directory cannot be read or written.
 #[derive(Debug, thiserror::Error)]
 pub enum StorageError {
     /// A file operation failed.
@@ -56,18 +56,18 @@ pub enum StorageError {
     /// The log cannot be appended to.
     #[error("writing the metadata log: {0}")]
     AppendLog(#[from] AppendError),
-    /// The log cannot be cut.
+    /// The log cannot be truncated.
     #[error("cutting the metadata log: {0}")]
     ChangeLog(#[from] ChangeError),
-    /// A batch of the log is no entry.
+    /// A batch in the log is not a valid Raft entry.
     #[error("the metadata log is damaged: {0}")]
     Batch(#[from] BatchError),
-    /// The log gave an entry another place than Raft has.
+    /// The log appended an entry at a different index than Raft expected.
     #[error("entry {expected} was written as entry {found}")]
     Misplaced {
         /// Raft's index.
         expected: u64,
-        /// The log's.
+        /// The index that the log assigned.
         found: u64,
     },
     /// Neither slot of Raft's state can be read.
@@ -79,7 +79,7 @@ pub enum StorageError {
         /// The file.
         path: PathBuf,
     },
-    /// Raft's state is gone, but not the log.
+    /// Raft's hard state is missing, although the log exists.
     #[error(
         "{} is missing though there is a metadata log: this node cannot know what it has voted \
          for; remove its metadata directory and let it join as a new voter", path.display()
@@ -93,22 +93,22 @@ pub enum StorageError {
     SnapshotDamaged {
         /// The file.
         path: PathBuf,
-        /// What is wrong with it.
+        /// A description of the damage.
         reason: String,
     },
-    /// The thread that wrote a snapshot ended without a word.
+    /// The snapshot thread ended without a result.
     #[error("writing a metadata snapshot was given up")]
     SnapshotAbandoned,
-    /// The folder belongs to Apache Kafka.
+    /// The directory belongs to Apache Kafka.
     #[error(
         "{} was written by Apache Kafka's own controller, which Headwater cannot read: give \
          metadata.log.dir another directory, or move this one away", folder.display()
     )]
     OfKafka {
-        /// The folder.
+        /// The metadata directory.
         folder: PathBuf,
     },
-    /// The log begins behind the newest snapshot that can be read.
+    /// There is a gap between the newest readable snapshot and the start of the log.
     #[error(
         "the metadata log begins with entry {log_start}, but the newest snapshot that can be read \
          ends with entry {snapshot}{}. If other voters remain, move the directory {METADATA_TOPIC}-0 away, and this \
@@ -120,13 +120,13 @@ pub enum StorageError {
         log_start: u64,
         /// The snapshot's last entry; 0 where there is none.
         snapshot: u64,
-        /// What is wrong with newer snapshots.
+        /// The reasons why newer snapshots cannot be read.
         damaged: Vec<String>,
     },
 }
 
 impl StorageError {
-    /// Whether only space is missing: nothing was written by halves, and it is worth another try.
+    /// Whether the disk is merely full. Nothing was partially written, so the caller can retry.
     pub fn is_full(&self) -> bool {
         match self {
             Self::Disk(error) | Self::AppendLog(AppendError::Full(error)) => {
@@ -136,7 +136,8 @@ impl StorageError {
         }
     }
 
-    /// Whether the folder cannot be trusted any more. It is gone, or a failed sync may have dropped names of other files.
+    /// Whether the directory can no longer be trusted: it is gone, or a failed sync may have dropped the entries of
+    /// other files.
     pub(crate) fn is_final(&self) -> bool {
         match self {
             Self::Disk(error) | Self::AppendLog(AppendError::Offline(error)) => error.is_of_sync(),
@@ -152,7 +153,7 @@ fn damaged_list(damaged: &[String]) -> String {
     if damaged.is_empty() { String::new() } else { format!(" ({})", damaged.join("; ")) }
 }
 
-/// The open folder.
+/// The open metadata directory.
 #[derive(Debug)]
 pub struct Storage {
     disk: Arc<dyn Disk>,
@@ -161,7 +162,7 @@ pub struct Storage {
     hard_state: HardStateFile,
     /// Oldest first.
     snapshots: Vec<SnapshotFile>,
-    /// The folder and the file of Raft's state are new, and their names not synced yet.
+    /// Whether the directory and the hard state file are new, and their directory entries are not synced yet.
     fresh: bool,
 }
 
@@ -178,34 +179,34 @@ pub struct SnapshotJob {
 #[derive(Debug)]
 pub struct WrittenSnapshot {
     file: SnapshotFile,
-    /// Its name.
+    /// Identifies the snapshot.
     pub mark: SnapshotMark,
 }
 
 impl SnapshotJob {
-    /// Writes it durably.
+    /// Writes the snapshot durably.
     ///
     /// # Errors
     ///
-    /// It cannot be written; what was there before still is.
+    /// The snapshot cannot be written. Existing files are unchanged.
     pub fn run(self) -> Result<WrittenSnapshot, StorageError> {
         let file = snapshot::write(&*self.disk, &self.folder, &self.mark, &self.image)?;
         Ok(WrittenSnapshot { file, mark: self.mark })
     }
 }
 
-/// What was found when a folder was opened.
+/// The result of opening a metadata directory.
 #[derive(Debug)]
 pub struct Opened {
-    /// The folder.
+    /// The open directory.
     pub storage: Storage,
-    /// What the core starts from.
+    /// The core's initial state.
     pub restored: Restored,
-    /// Snapshots that cannot be read, in words: worth a warning.
+    /// Descriptions of the unreadable snapshots, to be logged as warnings.
     pub damaged_snapshots: Vec<String>,
 }
 
-/// Whether a folder's newest snapshot is of this term, and no later entry is known to be committed.
+/// Whether a directory's newest snapshot is from this term, and no later entry is known to be committed.
 #[cfg(feature = "net")]
 pub(crate) fn ends_with_snapshot(
     disk: &dyn Disk,
@@ -217,8 +218,8 @@ pub(crate) fn ends_with_snapshot(
     Ok(newest.is_some_and(|file| file.term == term && file.index >= committed))
 }
 
-/// Refuses a folder of Kafka's controller, which keeps its vote in a file of its own. If the folder is new, its log folder
-/// may be new too, and is created.
+/// Rejects a directory of Kafka's controller, which is recognized by its vote file. If the metadata directory is new,
+/// this creates the log directory, which may be missing too.
 fn prepare(disk: &dyn Disk, log_folder: &Path, folder: &Path) -> Result<(), StorageError> {
     match disk.list(folder) {
         Ok(entries) if entries.iter().any(|entry| entry.name == KAFKA_QUORUM_STATE) => {
@@ -231,11 +232,11 @@ fn prepare(disk: &dyn Disk, log_folder: &Path, folder: &Path) -> Result<(), Stor
 }
 
 impl Storage {
-    /// Opens the metadata partition's folder within a log folder, or creates it.
+    /// Opens or creates the metadata partition's directory in a log directory.
     ///
     /// # Errors
     ///
-    /// It cannot be read, or what is in it cannot be trusted; the error says what to do.
+    /// The directory cannot be read, or its contents cannot be trusted. The error says what to do.
     pub fn open(
         disk: Arc<dyn Disk>,
         log_folder: &Path,
@@ -243,7 +244,7 @@ impl Storage {
     ) -> Result<Opened, StorageError> {
         let folder = log_folder.join(format!("{METADATA_TOPIC}-0"));
         prepare(&*disk, log_folder, &folder)?;
-        // Before there is a folder: then the log has nothing to do until something is written.
+        // Open the log before creating the directory, so that a new log does no work until its first write.
         let mut log = EntryLog::open(Arc::clone(&disk), &folder, now_ms)?;
         create_folder_durably(&*disk, &folder)?;
         let snapshots = snapshot::list(&*disk, &folder)?;
@@ -283,7 +284,7 @@ impl Storage {
             if last.term == mark.term {
                 entries.remove(0);
             } else {
-                // A peer's snapshot was to replace this log, and power was lost before it did.
+                // Power failed before a peer's snapshot had replaced this log.
                 log.restart_behind(mark.index, now_ms)?;
                 entries.clear();
             }
@@ -291,8 +292,8 @@ impl Storage {
         let fresh = hard_state.is_none();
         let mut hard_state = hard_state.unwrap_or_default();
         if hard_state.term < mark.term {
-            // The same, before the term of the snapshot's leader was written. This node has voted for
-            // nobody in that term.
+            // Power failed during a snapshot install, before the leader's term was written. This node has not voted in
+            // that term.
             hard_state = HardState { term: mark.term, vote: 0, ..hard_state };
         }
         let restored = Restored { hard_state, snapshot: mark, image, entries };
@@ -305,22 +306,22 @@ impl Storage {
     ///
     /// # Errors
     ///
-    /// Something cannot be written; nothing may be promised any more.
+    /// A write failed. The node must not acknowledge anything after that.
     pub fn persist(&mut self, write: &Write, now_ms: i64) -> Result<(), StorageError> {
         if let Some(mark) = &write.install {
             self.log.restart_behind(mark.index, now_ms)?;
         }
         if let Some(mut state) = write.hard_state {
             if let Some(first) = write.entries.first() {
-                // The log is cut later. If power fails before that, the entries that are replaced are
-                // still there, and must not count as committed. A commit index may lag.
+                // The log is truncated later. If power fails before that, the replaced entries are still there, and
+                // must not count as committed. It is safe for the commit index to lag.
                 state.commit = state.commit.min(first.index.saturating_sub(1));
             }
             self.hard_state.write(state)?;
         }
         if std::mem::take(&mut self.fresh) {
-            // Names of one folder may reach the disk in any order: this one goes before the log's.
-            // The folder's own name is synced with the first entries, where there are some.
+            // Directory entries may reach the disk in any order, so sync the hard state file's entry before the log's.
+            // The parent directory is synced with the first Raft entries, if there are any.
             let levels = if write.entries.is_empty() { 2 } else { 1 };
             let folders = self.folder.ancestors().take(levels).map(Path::to_owned).collect();
             self.disk.run(&DiskTask::Sync { files: Vec::new(), folders })?;
@@ -328,7 +329,7 @@ impl Storage {
         self.log.append(&write.entries, now_ms)
     }
 
-    /// Prepares a snapshot: the job may run on another thread while the log goes on.
+    /// Prepares a snapshot. The job may run on another thread while appends continue.
     ///
     /// # Errors
     ///
@@ -343,7 +344,7 @@ impl Storage {
         Ok(SnapshotJob { disk: Arc::clone(&self.disk), folder: self.folder.clone(), mark, image })
     }
 
-    /// Takes a finished snapshot among its own.
+    /// Adds a finished snapshot to the list of stored snapshots.
     pub fn adopt_snapshot(&mut self, written: WrittenSnapshot) {
         let WrittenSnapshot { file, .. } = written;
         self.snapshots.retain(|known| known.path != file.path);
@@ -370,17 +371,17 @@ impl Storage {
         self.log.size_bytes()
     }
 
-    /// Reads this folder's snapshots for other members, also while the folder is being written to.
+    /// A reader that serves this directory's snapshots to other members, even while the directory is being written to.
     pub(crate) fn snapshot_source(&self) -> SnapshotSource {
         SnapshotSource::new(Arc::clone(&self.disk), self.folder.clone())
     }
 
-    /// The folder of the metadata partition.
+    /// The directory of the metadata partition.
     pub fn folder(&self) -> &Path {
         &self.folder
     }
 
-    /// Ends cleanly.
+    /// Closes the storage cleanly.
     ///
     /// # Errors
     ///

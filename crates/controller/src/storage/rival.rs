@@ -1,5 +1,5 @@
-//! The file in which a former member notes the recovered quorum that it has met. If this node is recovered later, its
-//! counters must pass those of that quorum, because logs and clients may hold them.
+//! The file in which a former member records the term of a recovered quorum that it has seen. If this node is recovered
+//! later, its counters must exceed that quorum's, because logs and clients may hold those values.
 
 use headwater_log::{Disk, DiskError, read_whole, write_whole_durably};
 use std::io::ErrorKind;
@@ -12,7 +12,7 @@ const VERSION_LINE: &str = "1\n";
 
 const FILE_BYTES_MAX: u64 = 64;
 
-/// The highest term with which such a quorum began; 0 if the node has met none.
+/// The highest initial term of any recovered quorum that this node has seen, or 0 if it has seen none.
 pub(crate) fn rival_term(disk: &dyn Disk, folder: &Path) -> Result<u64, DiskError> {
     let path = folder.join(FILE);
     let Some(bytes) = read_whole(disk, &path, FILE_BYTES_MAX)? else { return Ok(0) };
@@ -21,7 +21,7 @@ pub(crate) fn rival_term(disk: &dyn Disk, folder: &Path) -> Result<u64, DiskErro
     term.ok_or_else(|| DiskError::new("read", &path, ErrorKind::InvalidData))
 }
 
-/// Raises that term durably.
+/// Durably raises the stored term to at least `term`.
 pub(crate) fn note_rival_term(disk: &dyn Disk, folder: &Path, term: u64) -> Result<(), DiskError> {
     let term = term.max(rival_term(disk, folder).unwrap_or(0));
     write_whole_durably(disk, &folder.join(FILE), format!("{VERSION_LINE}{term}\n").as_bytes())

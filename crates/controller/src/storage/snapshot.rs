@@ -1,9 +1,9 @@
 //! Snapshots of the image, as files.
 //!
-//! A file is a head, pieces and an end, each with its length and checksum: the head names the
-//! entry, a piece is a `MetadataEntry` of some records, the end counts them. It is written beside
-//! its place, synced and renamed, so a file under its final name was whole once. Its name is that
-//! of Kafka's own snapshots, `OFFSET-EPOCH.checkpoint`, with the offset just behind the last entry.
+//! A file has a header, chunks and a footer, each with its length and checksum. The header names the last entry, a
+//! chunk is a `MetadataEntry` with some records, and the footer counts the records. The file is written under a
+//! temporary name, synced and renamed, so a file with its final name was once complete. As in Kafka, the name is
+//! `OFFSET-EPOCH.checkpoint`, with the offset just after the last entry.
 
 use super::StorageError;
 use crate::core::{MEMBERS_MAX, SnapshotMark};
@@ -17,29 +17,28 @@ use std::path::{Path, PathBuf};
 
 /// First bytes of a file; the last one is the format's version.
 const MAGIC: [u8; 8] = *b"HWSNAP\0\x01";
-/// The end of a file's name.
+/// The suffix of a snapshot's file name.
 const ENDING: &str = ".checkpoint";
-/// Records of one piece.
+/// The number of records per chunk.
 const PIECE_RECORDS: usize = 1_000;
-/// Bytes of one piece; records of that many with the longest values stay below it.
+/// The size limit of a chunk. `PIECE_RECORDS` records of the largest size stay below it.
 const PIECE_BYTES_MAX: usize = 256 * 1024 * 1024;
 
 const HEAD: u8 = 1;
 const PIECE: u8 = 2;
 const END: u8 = 3;
 
-/// A snapshot file in a folder.
+/// A snapshot file in the metadata directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct SnapshotFile {
     /// The last index it covers.
     pub(super) index: u64,
     /// That entry's term.
     pub(super) term: u64,
-    /// Where it is.
     pub(super) path: PathBuf,
 }
 
-/// The snapshot files of a folder, oldest first. Remains of unfinished ones are removed.
+/// The snapshot files in a directory, oldest first. Removes the temporary files of unfinished snapshots.
 pub(super) fn list(disk: &dyn Disk, folder: &Path) -> Result<Vec<SnapshotFile>, StorageError> {
     let mut files = Vec::new();
     for entry in disk.list(folder)? {
@@ -61,7 +60,7 @@ pub(super) fn list(disk: &dyn Disk, folder: &Path) -> Result<Vec<SnapshotFile>, 
     Ok(files)
 }
 
-/// Where the snapshot with a mark lies.
+/// The path of the snapshot that `mark` identifies.
 pub(super) fn path_of(folder: &Path, mark: &SnapshotMark) -> PathBuf {
     folder.join(format!("{:020}-{:010}{ENDING}", mark.index, mark.term))
 }
@@ -127,7 +126,7 @@ pub(super) fn read(
         let kind = fields.get_u8();
         let length = fields.get_u32() as usize;
         let crc = fields.get_u32();
-        // Nothing is allocated for a length that the file does not have.
+        // Check the length against the file's size before allocating.
         let left = handle.length()?.saturating_sub(position).saturating_sub(head.len() as u64);
         if length > PIECE_BYTES_MAX || length as u64 > left {
             return Err(damaged("a piece is longer than the file"));

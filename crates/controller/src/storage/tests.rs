@@ -1,4 +1,4 @@
-//! The folder after crashes and damage.
+//! Tests of the metadata directory after crashes and damage.
 
 use super::hard_state::HardStateFile;
 use super::*;
@@ -25,7 +25,7 @@ fn no_damaged_slot_takes_a_vote_along() {
     }
     for slots in [[0, 4096], [4096, 0]] {
         let disk = disk.kill();
-        // Each start mends the damaged slot.
+        // Each start repairs the damaged slot.
         for slot in slots {
             assert!(disk.flip_bit(&hard_state::path(folder), (slot + 20) * 8));
             assert_eq!(HardStateFile::open(&disk, folder).unwrap().1, Some(state(2)));
@@ -47,7 +47,7 @@ fn a_torn_slot_leaves_the_one_before() {
     }
     let path = hard_state::path(folder.path());
     let whole = std::fs::read(&path).unwrap();
-    // Whatever part of the newest slot is torn, the one before is there.
+    // The previous slot survives damage to any byte of the newest one.
     let newest = 4096;
     for place in newest..newest + 44 {
         let mut torn = whole.clone();

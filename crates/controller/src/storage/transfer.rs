@@ -1,7 +1,7 @@
-//! Snapshots on their way between members: read in pieces by one, put together by the other.
+//! Snapshot transfer between members: one reads the file in chunks, and the other reassembles it.
 //!
-//! The receiver asks for one piece after the other, so that a lost piece is asked for again and a new
-//! connection goes on where the old one broke. Nothing of it counts before the whole file was checked.
+//! The receiver requests one chunk at a time, so it can retry a lost chunk, and a new connection resumes where the old
+//! one broke. The snapshot is not used until the whole file is validated.
 
 use super::snapshot::{self, SnapshotFile};
 use super::{StorageError, WrittenSnapshot};
@@ -12,19 +12,19 @@ use headwater_metadata::image::Image;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 
-/// Bytes of one piece.
+/// The size of one chunk.
 pub(crate) const PIECE_BYTES: usize = 256 * 1024;
 
-/// Bytes of a whole snapshot. A cluster with a million partitions needs a few hundred MB.
+/// The size limit of a snapshot. A cluster with a million partitions needs a few hundred MB.
 const SNAPSHOT_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;
 
-/// The name of the file that is put together. A start removes files that end so.
+/// The name of the file being received. Startup removes files with this suffix.
 const INCOMING: &str = "incoming.checkpoint.tmp";
 
-/// A snapshot's name and its open file.
+/// A snapshot's identity and its open file.
 type OpenSnapshot = (SnapshotMark, Arc<dyn DiskFile>);
 
-/// Gives pieces of this node's snapshots to other members. Clones share the open file.
+/// Serves chunks of this node's snapshots to other members. Clones share the open file.
 #[derive(Clone, Debug)]
 pub(crate) struct SnapshotSource {
     disk: Arc<dyn Disk>,
@@ -36,7 +36,7 @@ pub(crate) struct SnapshotSource {
 /// A part of a snapshot's file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Piece {
-    /// Where it belongs, in bytes.
+    /// The byte position in the file.
     pub(crate) position: u64,
     /// The bytes.
     pub(crate) data: Bytes,
@@ -49,7 +49,7 @@ impl SnapshotSource {
         Self { disk, folder, open: Arc::default() }
     }
 
-    /// Reads the piece at a position.
+    /// Reads the chunk at a position.
     ///
     /// # Errors
     ///
@@ -76,7 +76,7 @@ impl SnapshotSource {
         Ok(file)
     }
 
-    /// Begins to put a snapshot together that another member has. The first piece creates the file.
+    /// Starts receiving a snapshot from another member. The first chunk creates the file.
     pub(crate) fn receive(&self, mark: SnapshotMark) -> IncomingSnapshot {
         let path = self.folder.join(INCOMING);
         let (disk, folder) = (Arc::clone(&self.disk), self.folder.clone());
@@ -84,53 +84,53 @@ impl SnapshotSource {
     }
 }
 
-/// A snapshot that is being put together.
+/// A snapshot that is being received.
 #[derive(Debug)]
 pub(crate) struct IncomingSnapshot {
     disk: Arc<dyn Disk>,
     folder: PathBuf,
     path: PathBuf,
-    /// Once the first piece has come.
+    /// `None` until the first chunk arrives.
     file: Option<Arc<dyn DiskFile>>,
     mark: SnapshotMark,
-    /// Bytes that are there.
+    /// The number of bytes received so far.
     position: u64,
-    /// The length of the whole, once known.
+    /// The length of the whole file, once known.
     total_bytes: Option<u64>,
 }
 
-/// A piece was not taken.
+/// Why a chunk was rejected.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum PieceError {
-    /// The piece does not fit to those before.
+    /// The chunk does not continue the previous ones.
     #[error("a piece at byte {position} of {total_bytes} does not continue the snapshot")]
     Misfit {
-        /// Where the piece belongs.
+        /// The chunk's byte position.
         position: u64,
-        /// The length that it names.
+        /// The file length that the chunk claims.
         total_bytes: u64,
     },
-    /// The piece cannot be written.
+    /// The chunk cannot be written.
     #[error(transparent)]
     Disk(#[from] DiskError),
 }
 
 impl IncomingSnapshot {
-    /// Which snapshot it will be.
+    /// Identifies the snapshot being received.
     pub(crate) fn mark(&self) -> &SnapshotMark {
         &self.mark
     }
 
-    /// Where the next piece begins.
+    /// The byte position of the next chunk.
     pub(crate) fn position(&self) -> u64 {
         self.position
     }
 
-    /// Takes the next piece. A piece that is there already is passed over.
+    /// Writes the next chunk. A duplicate chunk is ignored.
     ///
     /// # Errors
     ///
-    /// The piece contradicts the others, or cannot be written.
+    /// The chunk contradicts the others, or cannot be written.
     pub(crate) fn take(&mut self, piece: &Piece) -> Result<(), PieceError> {
         let Piece { position, data, total_bytes } = piece;
         if *position < self.position && self.total_bytes == Some(*total_bytes) {
@@ -155,16 +155,16 @@ impl IncomingSnapshot {
         Ok(())
     }
 
-    /// Whether all pieces are there.
+    /// Whether all chunks have arrived.
     pub(crate) fn is_whole(&self) -> bool {
         self.total_bytes == Some(self.position)
     }
 
-    /// Checks the whole file, and puts it durably among this node's own snapshots.
+    /// Validates the whole file, and durably adds it to this node's snapshots.
     ///
     /// # Errors
     ///
-    /// It is damaged or another one than was offered, or the disk fails.
+    /// The snapshot is damaged or is not the one that was offered, or the disk fails.
     pub(crate) fn finish(self) -> Result<ReceivedSnapshot, StorageError> {
         let Self { disk, folder, path, file, mark, .. } = self;
         if let Some(file) = file {
@@ -185,12 +185,12 @@ impl IncomingSnapshot {
     }
 }
 
-/// A snapshot of another member that is durable here.
+/// A snapshot that was received from another member and stored durably.
 #[derive(Debug)]
 pub(crate) struct ReceivedSnapshot {
     /// The file.
     pub(crate) written: WrittenSnapshot,
-    /// What it holds.
+    /// The metadata in the snapshot.
     pub(crate) image: Arc<Image>,
 }
 

@@ -1,7 +1,7 @@
 //! Several controllers in one process, on virtual time and from one seed. The network loses, delays and
 //! repeats encoded messages, links are cut, disks stall, and power fails in the middle of a write.
 //!
-//! After every event the judge checks what must always hold; at the end the cluster has to agree.
+//! After every event, `Judge` checks the invariants. At the end, all nodes must agree.
 
 use super::judge::Judge;
 use crate::core::{Committed, QuorumTimeouts, SnapshotEvery, node_of, raft_id_of};
@@ -25,11 +25,11 @@ use std::sync::Arc;
 /// Milliseconds of a tick, as in the shell.
 const TICK_MS: u64 = 100;
 
-/// How long the cluster suffers, and how long it then has to agree.
+/// The duration of the fault phase, followed by the time that the cluster gets to converge.
 pub(super) const FAULTS_MS: u64 = 40_000;
 const PEACE_MS: u64 = 10_000;
 
-/// Something on its way between two nodes, encoded.
+/// An encoded message in flight between two nodes.
 #[derive(Clone)]
 pub(super) enum Parcel {
     Message(Vec<u8>),
@@ -46,7 +46,7 @@ pub(super) enum Event {
         to: u64,
         parcel: Parcel,
     },
-    /// Of a life of a node: a power cut begins another one.
+    /// A disk job finishes. `life` is the node's incarnation, which each power cut increments.
     JobEnds {
         node: u64,
         life: u64,
@@ -60,7 +60,7 @@ pub(super) enum Event {
     Fault,
 }
 
-/// The surroundings of one driver: they note what it wants.
+/// The surroundings of one driver. They record its effects.
 pub(super) struct World {
     now_ms: u64,
     random: SplitMix64,
@@ -119,20 +119,20 @@ impl Surroundings for World {
 
 pub(super) struct Machine {
     pub(super) disk: MemoryDisk,
-    /// `None` while it is off.
+    /// `None` while the machine is off.
     pub(super) driver: Option<Driver<u64>>,
     world: World,
     life: u64,
-    /// Tells the folders apart that its node has had.
+    /// The id of the node's current metadata directory.
     folder: Uuid,
     pub(super) profile: Profile,
-    /// Whether the quorum has yet to take the folder in.
+    /// Whether the quorum has yet to admit this metadata directory.
     is_outside: bool,
     /// The disk does nothing before this time.
     pub(super) stalled_until_ms: u64,
 }
 
-/// What goes wrong, each in a thousand messages.
+/// The fault rates, each per thousand messages.
 #[derive(Clone, Copy)]
 pub(super) struct Weather {
     pub(super) lost: u64,
@@ -149,7 +149,7 @@ pub(super) struct Cluster {
     events: BTreeMap<(u64, u64), Event>,
     pub(super) events_count: u64,
     pub(super) machines: BTreeMap<u64, Machine>,
-    /// Links that carry nothing, each in one direction.
+    /// The links that drop all messages, each in one direction.
     pub(super) cut: BTreeSet<(u64, u64)>,
     weather: Weather,
     pub(super) judge: Judge,
@@ -158,11 +158,11 @@ pub(super) struct Cluster {
     pub(super) first: VoterSet,
     /// The outcome of the last [`Cluster::command`].
     pub(super) outcome: Option<Result<CommandReply, CommandError>>,
-    /// Topics by ticket, and those whose creation was answered.
+    /// The number of requests so far. Each request's ticket is also its topic's number.
     asked: u64,
     pub(super) acknowledged: BTreeSet<String>,
     pub(super) snapshots_fetched: u64,
-    /// How long brokers may be silent. `None` where nobody keeps their sessions.
+    /// The brokers' session timeout. `None` disables sessions.
     pub(super) session_ticks: Option<u32>,
 }
 
@@ -171,7 +171,7 @@ impl Cluster {
         Self::growing(nodes, nodes, seed, weather)
     }
 
-    /// So many of the nodes begin the quorum, and the others join it.
+    /// The first `voters` nodes form the quorum, and the others join it.
     pub(super) fn growing(voters: u64, nodes: u64, seed: u64, weather: Weather) -> Self {
         let first =
             (1..=voters).map(|id| Voter { node: node_of(id), folder: Uuid([id as u8; 16]) });
@@ -351,7 +351,7 @@ impl Cluster {
         }
     }
 
-    /// Lets a node do something and work, then looks at all that came of it.
+    /// Runs `act` on a node's driver, lets the driver work, and then processes and checks its effects.
     pub(super) fn with(&mut self, id: u64, act: impl FnOnce(&mut Driver<u64>, &mut World)) {
         let machine = self.machines.get_mut(&id).unwrap();
         let Some(driver) = &mut machine.driver else { return };
@@ -447,13 +447,13 @@ impl Cluster {
         self.with(id, |_, _| {});
     }
 
-    /// Puts a command to the active controller. Nobody waits for the answer.
+    /// Sends a command to the active controller without waiting for the response.
     pub(super) fn command(&mut self, command: &Command) {
         let leader = self.leader().expect("somebody leads");
         self.with(leader, |driver, world| driver.take(0, command, world));
     }
 
-    /// Has a broker tell the active controller that it lives.
+    /// Sends a broker's heartbeat to the active controller.
     pub(super) fn heartbeat(&mut self, broker: BrokerId) {
         let leader = self.leader().expect("somebody leads");
         self.with(leader, |driver, _| {
@@ -473,7 +473,7 @@ impl Cluster {
         self.machines[&id].driver.as_ref().unwrap()
     }
 
-    /// The report of a machine's node with an empty folder.
+    /// The report of a node with an empty metadata directory.
     pub(super) fn newcomer(&self, id: u64, folder: Uuid) -> Report {
         let record = FolderRecord { folder, cluster_id: "new".into(), stage: Stage::Empty };
         Report::new(node_of(id), record, self.machines[&id].profile.clone())
@@ -485,7 +485,7 @@ impl Cluster {
         answer
     }
 
-    /// Asks the active controller to take a machine's folder in, and gives whether it is a member.
+    /// Asks the active controller to admit a machine's metadata directory. Returns whether it is a member.
     fn is_taken_in(&mut self, id: u64) -> bool {
         let Machine { folder, is_outside, .. } = self.machines[&id];
         let Some(leader) = self.leader().filter(|_| is_outside) else { return !is_outside };
@@ -495,7 +495,7 @@ impl Cluster {
         is_member
     }
 
-    /// A machine loses its disk, and gets an empty one or, if there is one, an older one that was lost before.
+    /// Replaces a machine's disk with an empty one, or with `older`, a disk that it lost earlier.
     pub(super) fn replace_disk(
         &mut self,
         id: u64,
@@ -505,7 +505,7 @@ impl Cluster {
         let mut folder = [0; 16];
         folder[..8].copy_from_slice(&self.random.draw().to_be_bytes());
         let machine = self.machines.get_mut(&id).unwrap();
-        // An older disk has a quorum, so it starts at once.
+        // An older disk already belongs to a quorum, so its node starts at once.
         machine.is_outside = older.is_none();
         let (disk, folder) = older.unwrap_or_else(|| {
             let disk = MemoryDisk::new();
@@ -587,7 +587,7 @@ impl Cluster {
             .max_by_key(|id| self.machines[id].driver.as_ref().map(|driver| driver.quorum().epoch))
     }
 
-    /// A client asks the leader, or some node that is none.
+    /// Sends a client's command to the leader, or sometimes to a node that may not lead.
     fn ask(&mut self) {
         let nodes = self.machines.len() as u64;
         let anyone = 1 + self.below(nodes);
@@ -604,12 +604,12 @@ impl Cluster {
         });
     }
 
-    /// Clients ask for nothing more.
+    /// Stops the clients' requests.
     pub(super) fn stop_asking(&mut self) {
         self.events.retain(|_, event| !matches!(event, Event::Ask));
     }
 
-    /// Everything works again, and the cluster has to agree.
+    /// Ends all faults, and asserts that the nodes converge.
     pub(super) fn make_peace(&mut self) {
         self.weather = CALM;
         self.cut.clear();

@@ -1,5 +1,5 @@
-//! Power is lost, or an operation fails, at every single step of a controller's life: what was
-//! answered is there afterwards, and nothing is there by halves.
+//! Injects a power loss or a failed operation at every step of a controller's run. Acknowledged changes must survive,
+//! and no change may be partial.
 
 use crate::core::{Committed, SnapshotEvery};
 use crate::driver::{ControllerOptions, Driver, Surroundings};
@@ -16,7 +16,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
 
-/// A controller, and what it said.
+/// A controller and its responses.
 struct Machine {
     driver: Driver<usize>,
     world: World,
@@ -74,7 +74,7 @@ impl Machine {
         self.driver.work(&mut self.world).map_err(|error| error.to_string())
     }
 
-    /// The names of the topics that are there.
+    /// The names of the existing topics.
     fn topics(&self) -> BTreeSet<String> {
         self.driver.image().topics().map(|topic| topic.name.to_string()).collect()
     }
@@ -115,7 +115,7 @@ fn script() -> Vec<Command> {
     ]
 }
 
-/// A disk on which the log folder itself is there for good.
+/// A disk with a durable, empty log directory.
 fn disk() -> MemoryDisk {
     let disk = MemoryDisk::new();
     disk.create_folder(Path::new("/data")).unwrap();
@@ -147,7 +147,7 @@ fn run(disk: &MemoryDisk) -> usize {
 
 type Chooser = fn(usize, &PendingEffect) -> Fate;
 
-/// What may become of effects that were not synced.
+/// The possible outcomes of unsynced writes in a crash.
 const FATES: [(&str, Chooser); 4] = [
     ("all lost", |_, _| Fate::Lost),
     ("all kept", |_, _| Fate::Kept),
@@ -185,7 +185,7 @@ fn what_was_answered_survives_a_failure_at_any_operation() {
             let topics = machine.topics();
             let reached = states.get(answered..).unwrap().iter().position(|state| *state == topics);
             assert!(reached.is_some(), "{context}: found {topics:?}");
-            // And it goes on from there.
+            // The controller keeps working after the recovery.
             let mut machine = machine;
             for (ticket, command) in script().iter().enumerate() {
                 machine.ask(ticket, command).unwrap();

@@ -22,7 +22,7 @@ impl Watched {
         Self { cluster, watches: [(); 4].map(|()| DiskWatch::new(Duration::from_secs(5))) }
     }
 
-    /// `probe` gives the open probe of a machine at a look.
+    /// Runs the cluster. `probe` returns a machine's in-flight probe at each disk check.
     fn run(&mut self, seconds: u64, probe: impl Fn(u64, u64) -> Option<u64>) {
         for look in 0..2 * seconds {
             for (id, watch) in (1..).zip(&mut self.watches) {
@@ -45,7 +45,7 @@ impl Watched {
         (1..=4).filter(|id| !image.is_active(node_of(*id))).collect()
     }
 
-    /// Each election and each fencing moves it.
+    /// The leader's log end offset. Each election and each fencing advances it.
     fn log_end(&self) -> i64 {
         self.cluster.driver(self.leader()).metrics().log_end.0
     }
@@ -78,7 +78,7 @@ fn leaders_stay_if_all_disks_are_slow() {
     for looks in [8, 13, 40, 1_000] {
         let mut all = Watched::new();
         let end = all.log_end();
-        // The probes begin at different times, and pause for two looks.
+        // The probes begin at different times, and pause for two checks.
         all.run(60, |id, look| {
             let (since, round) = (look.checked_sub(id)?, looks + 2 * id);
             (since % round < round - 2).then_some(since / round)

@@ -1,4 +1,4 @@
-//! What must hold after every event, whatever happens to nodes and network.
+//! The invariants that must hold after every event, despite any node or network fault.
 
 use crate::core::{Committed, LogEntry};
 use crate::driver::Driver;
@@ -12,10 +12,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Of so many acknowledged entries one is looked for on the disk.
+/// One in this many acknowledged entries is verified on disk.
 const SAMPLE: u64 = 7;
 
-/// Remembers what was seen on any node.
+/// Records the state seen on all nodes, and checks the invariants against it.
 #[derive(Default)]
 pub(super) struct Judge {
     /// Leaders by term.
@@ -26,14 +26,14 @@ pub(super) struct Judge {
     entries: BTreeMap<u64, (u64, u64)>,
     /// Hashes of images by position.
     images: BTreeMap<i64, u64>,
-    /// The last entry of each node that was looked at.
+    /// The index of the last checked entry of each node.
     looked_at: BTreeMap<u64, u64>,
     /// The last entry that each node is known to have durably.
     durable: BTreeMap<u64, (u64, u64)>,
 }
 
 impl Judge {
-    /// Looks at a node after an event.
+    /// Checks a node after an event.
     pub(super) fn check(&mut self, id: u64, driver: &Driver<u64>, committed: &mut Vec<Committed>) {
         let quorum = driver.quorum();
         let term = quorum.epoch.0 as u64;
@@ -58,8 +58,8 @@ impl Judge {
         }
     }
 
-    /// Looks at a message that leaves a node. If power failed now, the node would still have to know
-    /// what the message promises.
+    /// Checks an outgoing message. The term, vote or entries that it acknowledges must survive a power loss at this
+    /// moment.
     pub(super) fn check_promise(
         &mut self,
         message: &RaftMessage,
@@ -77,10 +77,10 @@ impl Judge {
             None
         };
         let accepted = is(MessageType::MsgAppendResponse) && !message.reject && index > 0;
-        // In the leader's term nobody else replaces the entry.
+        // The entry cannot be replaced while the node is still in the leader's term.
         let is_current = driver.quorum().epoch.0 as u64 == term;
         let last = (index, if accepted && is_current { driver.core.term_of(index) } else { 0 });
-        // Opening a folder takes long, so only some of the entries are looked for.
+        // Opening the storage is slow, so only a sample of the entries is verified.
         let is_sample = accepted && index % SAMPLE == 0 && self.durable.get(&from) != Some(&last);
         if vote.is_none() && !is_sample {
             return;
@@ -106,13 +106,13 @@ impl Judge {
         }
     }
 
-    /// A node starts again, and everything is to be looked at once more.
+    /// Resets a restarted node's progress, so that all its entries are checked again.
     pub(super) fn restarted(&mut self, id: u64) {
         self.looked_at.remove(&id);
         self.durable.remove(&id);
     }
 
-    /// The same for the same run.
+    /// A hash of the run. Identical runs have the same one.
     pub(super) fn fingerprint(&self) -> u64 {
         let images = self.images.iter().map(|(&at, &image)| at as u64 ^ image);
         let leaders = self.leaders.iter().map(|(&term, &leader)| term << 8 ^ leader);

@@ -1,4 +1,4 @@
-//! Members that come, go and change their vote.
+//! Members that join, leave, and switch between voter and observer.
 
 use super::SEEDS;
 use super::cluster::{CALM, Cluster, Event, Weather};
@@ -47,7 +47,7 @@ fn restored(cluster: &Cluster, id: u64) -> Restored {
     Storage::open(Arc::new(disk), Path::new("/data"), 0).unwrap().restored
 }
 
-/// The options of the only first voter.
+/// The options of a quorum's sole initial voter.
 fn first_voter() -> CoreOptions {
     let initialize = InitializeCluster { cluster_id: "c".into(), features: Vec::new() };
     CoreOptions {
@@ -267,7 +267,7 @@ fn a_survivor_goes_on_with_counters_ahead_and_without_the_old_quorum() {
 fn a_survivor_does_not_start_before_its_counters_have_jumped() {
     let cluster = &mut calm(3, 3);
     cluster.cut_power(1);
-    // A recovery has written the folder's record, and no snapshot.
+    // Simulate a recovery that has written the `voter-set` record but no snapshot.
     cluster.first.voters.truncate(1);
     cluster.first.recovered_term = EPOCH_JUMP as u64;
     cluster.after(0, Event::Start(1));
@@ -280,7 +280,7 @@ fn a_voter_on_a_backup_of_its_folder_stops() {
     let cluster = &mut calm(1, 3);
     let backup = cluster.machines[&3].disk.crash(|_| Fate::Kept);
     cluster.run_for(2_000);
-    // With a new entry the leader would find the gap and fill it.
+    // Stop the clients, because with a new entry the leader would find the gap and fill it.
     cluster.stop_asking();
     cluster.run_for(500);
     cluster.replace_disk(3, Some((backup, key(3).directory)));
@@ -313,7 +313,7 @@ fn false_snapshots_are_refused_and_counted() {
     let mut cluster = calm(3, 3);
     let from = cluster.leader().unwrap();
     let to = from % 3 + 1;
-    // The first piece is longer than its snapshot, and the second is a whole file of rubbish.
+    // The first chunk is longer than its snapshot, and the second is a complete file of garbage.
     for (refused, total_bytes) in [(1, 10), (2, 100)] {
         cluster.with(to, |driver, world| {
             let term = driver.core.leadership().0;

@@ -1,4 +1,4 @@
-//! Drivers in disasters: one alone whose disk fails at every step, and several that only agree.
+//! Drivers under faults: a single one whose disk fails at every step, and quorums that must still agree.
 
 mod cluster;
 mod crash;
@@ -19,7 +19,7 @@ fn seeds(full: u64) -> std::ops::Range<u64> {
     if std::env::var_os("FULL_SEEDS").is_some() { 0..full } else { 0..1 }
 }
 
-/// Runs a cluster through a bad minute. Gives what it has to repeat for the same seed.
+/// Runs a cluster with faults. Returns values that must be the same for the same seed.
 fn suffer(nodes: u64, seed: u64) -> (u64, u64, usize) {
     let mut drawn = SplitMix64::new(seed ^ 0x5eed);
     let mut rate = |most: u64| drawn.draw() % most;
@@ -64,7 +64,7 @@ fn a_disk_that_stalls_for_two_seconds_deposes_nobody() {
         cluster.run_for(3_000);
         assert_eq!((cluster.leader(), epoch(&cluster)), (Some(leader), before), "disk {stalled}");
     }
-    // All of them at once, as on one shared device.
+    // Stall all disks at once, as on one shared device.
     for machine in cluster.machines.values_mut() {
         machine.stalled_until_ms = cluster.now_ms + 2_000;
     }
@@ -106,7 +106,7 @@ fn partitions_have_leaders_after_a_power_cut_from_which_one_machine_does_not_ret
     for id in 1..=3 {
         cluster.cut_power(id);
     }
-    // Machine 3 stays dark.
+    // Machine 3 stays off.
     for id in 1..=2 {
         cluster.after(0, Event::Start(id));
     }
@@ -133,7 +133,7 @@ fn partitions_have_leaders_after_a_power_cut_from_which_one_machine_does_not_ret
     }
 }
 
-/// Machines lose their disks among all other disasters. Some disks come back later.
+/// Machines lose their disks in addition to all other faults. Some disks come back later.
 #[test]
 fn new_disks_take_the_place_of_lost_ones() {
     for seed in seeds(SEEDS) {
@@ -143,7 +143,7 @@ fn new_disks_take_the_place_of_lost_ones() {
         let mut lost = BTreeMap::new();
         for round in 0..6 {
             cluster.run_for(3_000);
-            // Another one may be lost as soon as the last one is replaced.
+            // The next disk may be lost as soon as the previous one is replaced.
             while !cluster.all_vote() {
                 cluster.run_for(500);
             }
