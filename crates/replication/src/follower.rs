@@ -1,23 +1,23 @@
-//! A follower of one partition: what it fetches, and what it does with the answer.
+//! A follower of one partition: what it fetches, and how it handles the response.
 //!
-//! A follower repeats three steps: it sends [`Follower::next_fetch`], gives the answer to
-//! [`Follower::answered`], and carries out the [`Step`] that comes back.
+//! A follower repeats three steps: it sends [`Follower::next_fetch`], passes the response to [`Follower::answered`],
+//! and carries out the returned [`Step`].
 //!
-//! Rules that keep committed records:
+//! These rules protect committed records:
 //!
-//! * The follower never cuts its log by its own high watermark, because that one lags behind the leader's
-//!   (KIP-101). It goes back to the last epoch that both logs have, in several fetches if need be (KIP-279).
-//! * Leader and follower name the epoch. An answer counts only if the follower still is in the epoch in
-//!   which it asked, and its log still ends where it did (KIP-320).
-//! * The follower appends nothing newer than the epoch in which it asked (KAFKA-18723). Its log refuses
-//!   epochs that fall.
-//! * A cut also removes the epochs that begin at the new end and have no records (KAFKA-10706).
+//! * The follower never truncates to its own high watermark, because that lags behind the leader's (KIP-101). It
+//!   truncates to the last epoch that both logs have, over several fetches if needed (KIP-279).
+//! * Leader and follower both check the epoch. The follower uses a response only if its epoch and its log end have not
+//!   changed since the request (KIP-320).
+//! * The follower appends no batch with a higher epoch than that of its request (KAFKA-18723). Its log rejects
+//!   decreasing epochs.
+//! * Truncation also removes the epochs that begin at the new end and have no records (KAFKA-10706).
 
 use crate::markers::RemovedMarkers;
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
 use std::ops::Range;
 
-/// An epoch as one of the logs knows it.
+/// A leader epoch and its end offset in one replica's log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EpochEnd {
     /// The largest epoch in that log that is not above the one asked for.
@@ -27,42 +27,43 @@ pub struct EpochEnd {
 }
 
 impl EpochEnd {
-    /// Where a reader's log has left this one (KIP-320). `self` is what this log knows of the latest
-    /// epoch in the reader's log, which ends at `end`.
+    /// The point where a fetcher's log diverges from this one, if it does (KIP-320). `self` is this log's lookup of the
+    /// fetcher's latest epoch, and `end` is the fetcher's log end.
     pub fn divergence(self, end: EndOffset, latest_epoch: LeaderEpoch) -> Option<Self> {
         (self.epoch < latest_epoch || self.end < end).then_some(self)
     }
 }
 
-/// What a replica must know of its own log.
+/// The state of a replica's own log, as replication needs it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogPosition {
-    /// The records before it are deleted, and a power cut does not bring them back.
+    /// The durable log start offset. A power cut does not bring back the records before it.
     pub log_start: Offset,
-    /// End of what was written.
+    /// The log end offset.
     pub log_end: EndOffset,
-    /// End of what is on stable storage.
+    /// The end of the records on stable storage.
     pub durable_end: EndOffset,
     /// The latest epoch in the log, with or without records; [`LeaderEpoch::NONE`] if there is none.
     pub latest_epoch: LeaderEpoch,
-    /// Whether the replica syncs all that it appends. Then only its synced records count, whatever the leader's durability.
+    /// Whether the replica syncs everything that it appends. Then only its synced records count toward the high
+    /// watermark, regardless of the leader's durability.
     pub syncs: bool,
-    /// Whether its disk has had no room for a while.
+    /// Whether its disk has been full for a while.
     pub is_full: bool,
     /// Whether some of its records cannot be read.
     pub is_damaged: bool,
 }
 
-/// What a follower asks of the leader.
+/// A follower's fetch request for one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerFetch {
-    /// The epoch in which the leader must lead.
+    /// The leader epoch that the follower expects.
     pub epoch: LeaderEpoch,
-    /// Where the follower's log ends: records from there on are wanted.
+    /// The state of the follower's log. The fetch starts at its end.
     pub log: LogPosition,
 }
 
-/// What a leader answers.
+/// The leader's response to a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchAnswer {
     /// Records that continue the follower's log, if there are any.
@@ -72,7 +73,7 @@ pub enum FetchAnswer {
         /// The first offset of the leader's log.
         log_start: Offset,
     },
-    /// The follower's log has left the leader's.
+    /// The follower's log has diverged from the leader's.
     Diverged(EpochEnd),
     /// The leader has deleted the records that the follower needs next.
     StartsLater {
@@ -81,10 +82,10 @@ pub enum FetchAnswer {
     },
 }
 
-/// What a follower does with its log next.
+/// The follower's next action on its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Nothing: the answer belongs to another epoch, or to an earlier state of the log.
+    /// Do nothing: the response belongs to another epoch, or to an earlier state of the log.
     Ignore,
     /// Append the records up to an epoch, then call [`Follower::appended`].
     Append {
@@ -93,9 +94,9 @@ pub enum Step {
         /// Records before it may be deleted, because the leader has deleted them.
         log_start: Offset,
     },
-    /// Cut off the records at and behind an offset, and the epochs that begin there.
+    /// Truncate the log at an offset, and remove the epochs that begin there.
     Truncate {
-        /// The new end. It may be the present one, if only epochs are to go.
+        /// The new log end. It may equal the current one, if only epochs must be removed.
         end: EndOffset,
     },
     /// Remove all records and continue at an offset.
@@ -110,9 +111,9 @@ pub enum Step {
 pub struct Follower {
     epoch: LeaderEpoch,
     high_watermark: EndOffset,
-    /// As of the last answer. The follower may not have all records before it yet.
+    /// The leader's high watermark in the last response. The follower may not have all records before it yet.
     leaders_high_watermark: EndOffset,
-    /// The leader's count of removals when this log was last known to have missed no marker.
+    /// The leader's count of marker removals when this log was last known to have missed no marker.
     safe_removals: Option<u64>,
     was_answered: bool,
 }
@@ -129,7 +130,7 @@ impl Follower {
         }
     }
 
-    /// The epoch in which it follows.
+    /// The leader epoch that this replica follows.
     pub fn epoch(&self) -> LeaderEpoch {
         self.epoch
     }
@@ -139,24 +140,24 @@ impl Follower {
         self.high_watermark
     }
 
-    /// Whether the leader has answered, and this replica has all records that were committed then.
+    /// Whether the leader has responded, and this replica has all records that were committed then.
     pub fn has_caught_up(&self) -> bool {
         self.was_answered && self.high_watermark >= self.leaders_high_watermark
     }
 
-    /// How many offsets this replica's high watermark is behind the one that the leader has told last.
+    /// How many offsets this replica's high watermark is behind the one that the leader last reported.
     pub fn lag(&self) -> u64 {
         u64::try_from(self.leaders_high_watermark.0.saturating_sub(self.high_watermark.0))
             .unwrap_or(0)
     }
 
-    /// The entry for the next fetch. The same fetch reports how far this replica holds the log.
+    /// This partition's entry in the next fetch, which also reports the replica's log position.
     pub fn next_fetch(&self, log: LogPosition) -> FollowerFetch {
         FollowerFetch { epoch: self.epoch, log }
     }
 
-    /// The leader has answered `fetch`. `log` is where the follower's log ends now, and `end_of` what it
-    /// knows of an epoch.
+    /// Handles the leader's response to `fetch`. `log` is the current state of the follower's log, and `end_of` looks
+    /// up an epoch's end offset in it.
     pub fn answered(
         &mut self,
         fetch: &FollowerFetch,
@@ -186,9 +187,9 @@ impl Follower {
         }
     }
 
-    /// Whether the leader may have removed a marker that makes records of this log void: see [`RemovedMarkers`]. Then
-    /// the follower must not append batches that compaction has changed. To be called for each [`Step::Append`], with the
-    /// offsets that the log holds before it.
+    /// Whether the leader may have removed a marker that invalidates records in this log: see [`RemovedMarkers`]. Then
+    /// the follower must not append batches that compaction has changed. Call this before each [`Step::Append`], with
+    /// the offsets that the log holds.
     pub fn may_miss_markers(&mut self, held: Range<EndOffset>, removed: RemovedMarkers) -> bool {
         if held.is_empty() || held.end >= removed.end {
             self.safe_removals = Some(removed.count);
@@ -196,7 +197,8 @@ impl Follower {
         self.safe_removals != Some(removed.count)
     }
 
-    /// An unclean election may have committed other records than this replica holds.
+    /// Truncation also lowers the high watermarks, because an unclean election may have committed different records
+    /// than this replica holds.
     fn cut(&mut self, end: EndOffset) -> Step {
         self.high_watermark = self.high_watermark.min(end);
         self.leaders_high_watermark = self.leaders_high_watermark.min(end);
@@ -208,7 +210,8 @@ impl Follower {
         self.high_watermark = self.high_watermark.min(end);
     }
 
-    /// The log was appended to and ends at `end` now, or the answer held no records. Returns the new high watermark if it moved.
+    /// Records the log end after an append, or after a response without records. Returns the new high watermark if it
+    /// moved.
     pub fn appended(&mut self, end: EndOffset) -> Option<EndOffset> {
         let known = self.leaders_high_watermark.min(end);
         if known <= self.high_watermark {

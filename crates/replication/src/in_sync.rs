@@ -1,79 +1,80 @@
-//! The in-sync set of one partition as its leader knows it, and the replicas that the high watermark waits for.
+//! The leader's view of one partition's ISR, and the replicas that the high watermark waits for.
 //!
-//! Only the controller changes the set. The leader asks it to, and does not know for a while whether the change
-//! is in force. So the high watermark waits for the members of both sets until there is a definite answer
-//! (KIP-497). A replica that is about to join is waited for as well. Otherwise the high watermark of a busy
-//! partition would always be ahead of it, and the replica could never join.
+//! Only the controller changes the ISR. The leader requests a change, and for a while does not know whether it has
+//! taken effect. So the high watermark waits for the members of both sets until there is a definite response (KIP-497).
+//! It also waits for a replica that is about to join. Otherwise the high watermark of a busy partition would always be
+//! ahead of that replica, which could never join.
 
 use headwater_types::{BrokerId, LeaderEpoch};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What holds for the in-sync set of a partition, beside its members.
+/// The metadata of a partition's ISR, apart from its members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct InSyncTerms {
-    /// Counts the controller's decisions on the partition.
+    /// Increases with each change that the controller makes to the partition.
     pub partition_epoch: i32,
-    /// The high watermark stands still while fewer replicas are in sync (KIP-966). This is
-    /// `min.insync.replicas`, but no more than the partition has replicas.
+    /// The high watermark does not advance while the ISR is smaller than this (KIP-966). It is `min.insync.replicas`,
+    /// capped at the number of replicas.
     pub min: usize,
-    /// Whether a replica outside the in-sync set may still be elected (KIP-966). It has only what was committed
-    /// when it left, so the high watermark stands still.
+    /// Whether a replica outside the ISR is still eligible to lead (KIP-966). It has only the records that were
+    /// committed when it left, so the high watermark must not advance.
     pub has_eligible: bool,
 }
 
-/// When a replica has to leave the in-sync set, and when it may join.
+/// The limits that decide when a replica must leave the ISR, and when it may join.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct InSyncLimits {
-    /// It has not fetched for longer than this, in ms.
+    /// A replica leaves if it has not fetched for longer than this, in ms.
     pub silence_max_ms: u64,
-    /// It has lacked records for longer than this, in ms.
+    /// A replica leaves if it has not caught up for longer than this, in ms.
     pub lag_max_ms: u64,
-    /// Both for a replica that is to join, in ms. All producers with acks=all wait for such a replica, so this is
-    /// short.
+    /// Caps both other limits for a replica that is about to join, in ms. It is short, because all producers with
+    /// acks=all wait for such a replica.
     pub join_lag_max_ms: u64,
 }
 
-/// An in-sync set that a leader asks the controller for.
+/// An ISR change that a leader requests from the controller.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InSyncWish {
-    /// The epoch in which the sender leads.
+    /// The sender's leader epoch.
     pub leader_epoch: LeaderEpoch,
-    /// The last decision that the sender knows. After a later one the controller refuses the wish.
+    /// The latest partition epoch that the sender knows. The controller rejects the request if it is stale.
     pub partition_epoch: i32,
-    /// The members. Each has the epoch of the registration with which it fetched, or -1 if it has not.
+    /// The proposed ISR. Each member has the broker epoch with which it fetched, or -1 if it has not fetched.
     pub members: Vec<(BrokerId, i64)>,
 }
 
-/// What the controller has made of a wish.
+/// The controller's response to an ISR change request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum InSyncAnswer {
-    /// This set is in force.
+    /// The controller has committed this ISR.
     Decided {
         /// Its members.
         in_sync: Vec<BrokerId>,
-        /// The decision.
+        /// The partition epoch of this ISR.
         partition_epoch: i32,
     },
-    /// The set has not changed, because a new member may not join.
+    /// The ISR is unchanged, because a new member is not eligible to join.
     Refused,
-    /// The wish may have been granted or not. Newer metadata tells, or the answer to the next wish.
+    /// The outcome is unknown until newer metadata or the response to the next request arrives.
     Unknown,
 }
 
-/// The sets of one partition.
+/// The confirmed and pending ISR of one partition.
 #[derive(Clone, Debug)]
 pub(crate) struct InSync {
-    /// The leader, which always counts.
+    /// The leader, which is always a member.
     me: BrokerId,
     terms: InSyncTerms,
-    /// As the controller has decided.
+    /// The ISR that the controller has committed.
     confirmed: BTreeSet<BrokerId>,
-    /// All members of the sets that were asked for and may be in force, and whether a wish before the last one
-    /// named them: the refusal of the last one does not tell what became of the others. Empty if there are none.
+    /// The members of all requested ISRs that may have taken effect. The flag says whether an earlier request also
+    /// named the member, because a rejection of the last request says nothing about the earlier ones. Empty if no
+    /// request is pending.
     requested: BTreeMap<BrokerId, bool>,
-    /// Not members, but about to be.
+    /// The replicas that are about to join the ISR.
     joining: BTreeSet<BrokerId>,
-    /// The union of all these.
+    /// The union of `confirmed`, `requested` and `joining`.
     counted: BTreeSet<BrokerId>,
 }
 
@@ -91,17 +92,17 @@ impl InSync {
         new
     }
 
-    /// Another set is in force. What was asked for before can not be granted any more.
+    /// Applies a committed ISR. Earlier requests can no longer succeed.
     pub fn confirm(&mut self, members: &[BrokerId]) {
         self.confirmed = members.iter().copied().collect();
         self.confirmed.insert(self.me);
         self.requested.clear();
-        // One that leaves later is not to be waited for.
+        // Otherwise the high watermark would still wait for a member after it leaves the ISR again.
         self.joining.retain(|replica| !self.confirmed.contains(replica));
         self.count();
     }
 
-    /// The partition has changed in the metadata, or its configuration.
+    /// Applies a change of the partition's metadata or configuration.
     pub fn follow(&mut self, members: &[BrokerId], terms: InSyncTerms) {
         self.terms.min = terms.min;
         if terms.partition_epoch >= self.terms.partition_epoch {
@@ -113,7 +114,7 @@ impl InSync {
         }
     }
 
-    /// The controller has answered the wish that was made after a decision.
+    /// Handles the controller's response to the request that was made at `partition_epoch`.
     pub fn answered(&mut self, partition_epoch: i32, answer: &InSyncAnswer) {
         if partition_epoch != self.terms.partition_epoch {
             return;
@@ -131,7 +132,8 @@ impl InSync {
         }
     }
 
-    /// Members that are asked for. Earlier wishes may have been granted, too, so they go on counting.
+    /// Records the members of a requested ISR. Members of earlier requests still count, because those requests may have
+    /// succeeded too.
     pub fn request(&mut self, members: impl Iterator<Item = BrokerId>) {
         self.requested.values_mut().for_each(|was_named_before| *was_named_before = true);
         for member in members {
@@ -140,12 +142,12 @@ impl InSync {
         self.count();
     }
 
-    /// Whether a wish has no definite answer yet.
+    /// Whether an ISR change request has no definite outcome yet.
     pub fn is_open(&self) -> bool {
         !self.requested.is_empty()
     }
 
-    /// Has the high watermark wait for a replica that is not a member yet, or no longer.
+    /// Starts or stops making the high watermark wait for a replica that is not in the ISR yet.
     pub fn set_joining(&mut self, replica: BrokerId, joins: bool) {
         let has_changed = match joins {
             true => self.joining.insert(replica),

@@ -1,8 +1,8 @@
 //! The leader of one partition: how far its log is committed.
 //!
-//! The high watermark is the least end over the replicas that are in sync, or may be (see `in_sync.rs`). Which
-//! end counts depends on [`Durability`]: the synced one, or the written one. While fewer replicas are in sync
-//! than the topic asks for, the high watermark stands still (KIP-966).
+//! The high watermark is the lowest end offset of the replicas that are, or may be, in the ISR (see `in_sync.rs`).
+//! [`Durability`] decides whether the synced or the written end counts. The high watermark does not advance while the
+//! ISR is smaller than the topic's minimum (KIP-966).
 //!
 //! Invariants, checked in debug builds after every step: the high watermark never moves back and
 //! never passes the leader's own log end.
@@ -12,7 +12,7 @@ use crate::in_sync::{InSync, InSyncAnswer, InSyncLimits, InSyncTerms, InSyncWish
 use headwater_types::{BrokerId, EndOffset, LeaderEpoch, Offset};
 use std::collections::BTreeMap;
 
-/// What a record must have reached on every in-sync replica before it counts as committed.
+/// Where a record must be stored on every in-sync replica before it counts as committed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Durability {
     /// Stable storage: survives a power cut of all replicas at once.
@@ -22,16 +22,16 @@ pub enum Durability {
     Replicated,
 }
 
-/// What a leader starts from.
+/// A leader's initial state.
 #[derive(Clone, Debug)]
 pub struct LeaderStart {
     /// This broker.
     pub me: BrokerId,
     /// The epoch in which this broker leads.
     pub epoch: LeaderEpoch,
-    /// Which end counts.
+    /// Decides whether the written or the synced end counts toward the high watermark.
     pub durability: Durability,
-    /// The in-sync set that the controller confirmed; contains `me`.
+    /// The ISR that the controller confirmed. It contains `me`.
     pub in_sync: Vec<BrokerId>,
     /// End of the local log.
     pub log_end: EndOffset,
@@ -41,10 +41,10 @@ pub struct LeaderStart {
     pub high_watermark: EndOffset,
 }
 
-/// What a follower says it holds, taken from its fetch.
+/// The log position that a follower reports in its fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerReport {
-    /// Who reports.
+    /// The follower.
     pub replica: BrokerId,
     /// End of its log.
     pub log_end: EndOffset,
@@ -52,45 +52,45 @@ pub struct FollowerReport {
     pub durable_end: EndOffset,
 }
 
-/// The sender of a follower's fetch, and the fetch's place among all of that sender.
+/// The sender of a follower fetch, and the fetch's sequence number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FollowerRun {
     /// The follower.
     pub replica: BrokerId,
     /// The epoch of its broker's registration, which rises with each start of the broker.
     pub broker_epoch: i64,
-    /// Rises with each fetch of that run. A follower fetches over several connections, so a fetch may arrive behind
-    /// a later one.
+    /// Increases with each fetch within one broker epoch. A follower fetches over several connections, so fetches may
+    /// arrive out of order.
     pub fetch_number: u64,
 }
 
-/// What a leader makes of a fetch.
+/// The result of the leader's check of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fetched {
-    /// The follower's log is a part of this one, so its report counts.
+    /// The follower's log is a prefix of the leader's, so its reported position counts.
     InStep {
         /// The new high watermark, if the report moved it.
         moved: Option<EndOffset>,
     },
-    /// The follower has to cut its log first.
+    /// The follower must truncate its log first.
     Diverged(EpochEnd),
 }
 
-/// Why a leader does not answer a fetch.
+/// Why a leader rejects a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FetchRefused {
     /// The follower is in an earlier epoch.
     Fenced,
     /// The follower is in a later epoch than this broker knows.
     UnknownEpoch,
-    /// This leader's log does not know the follower's latest epoch, though it is not a later one. The log was
-    /// not told that the leader's epoch has begun.
+    /// The leader's log cannot look up the follower's latest epoch, although it is not newer than the leader's. The log
+    /// has not recorded the start of the leader's epoch.
     NotBegun,
-    /// The follower's broker has started again since it sent the fetch.
+    /// The follower's broker has restarted since it sent the fetch.
     Restarted,
 }
 
-/// The two ends of one replica's log.
+/// The written and the durable end of one replica's log.
 #[derive(Clone, Copy, Debug, Default)]
 struct Ends {
     log: EndOffset,
@@ -109,35 +109,36 @@ impl Ends {
     }
 }
 
-/// An end of the leader's log, and when it was reached.
+/// A log end offset of the leader, and the time when the leader had it.
 #[derive(Clone, Copy, Debug)]
 struct Goal {
     end: EndOffset,
     at_ms: u64,
 }
 
-/// What the leader knows of a follower in its epoch.
+/// The leader's state for one follower in the current epoch.
 #[derive(Clone, Copy, Debug, Default)]
 struct Follower {
     ends: Ends,
-    /// It has deleted the records before this offset for good.
+    /// The follower has durably deleted the records before this offset.
     log_start: Offset,
     is_damaged: bool,
     is_full: bool,
-    /// Of the run of the broker that has fetched; `None` if it has not.
+    /// The broker epoch of its last fetch, or `None` if it has not fetched.
     broker_epoch: Option<i64>,
-    /// The highest number of its fetches.
+    /// The highest sequence number of its fetches.
     fetch_number: u64,
     /// When it last fetched.
     fetched_ms: Option<u64>,
-    /// What it has to reach to have caught up again.
+    /// The log end that the follower must reach to count as caught up again.
     goal: Option<Goal>,
-    /// The last time of which the leader knows that the follower has got all records from before it.
+    /// The last caught-up time: the follower has all records that the leader had then.
     caught_up_ms: Option<u64>,
 }
 
 impl Follower {
-    /// The end of a busy leader is always ahead. So the follower is measured by where the leader was earlier.
+    /// Updates the last caught-up time. A busy leader's log end is always ahead, so the follower is compared with an
+    /// earlier log end.
     fn note_fetch(&mut self, durability: Durability, leaders_end: EndOffset, now_ms: u64) {
         let end = self.ends.counted(durability);
         let now = Goal { end: leaders_end, at_ms: now_ms };
@@ -152,7 +153,7 @@ impl Follower {
         self.goal = Some(now);
     }
 
-    /// Whether it is neither silent nor slow. `since_ms` stands in for times that are not known.
+    /// Whether the follower has fetched and caught up recently enough. `since_ms` replaces unknown times.
     fn keeps_up(
         &self,
         has_all: bool,
@@ -167,7 +168,7 @@ impl Follower {
             && (has_all || !self.is_full && is_within(self.caught_up_ms, max.lag_max_ms))
     }
 
-    /// Whether it is so close to the leader that producers may wait for it until it has joined.
+    /// Whether the follower is close enough to the leader that producers can wait for it while it joins the ISR.
     fn is_close(&self, has_all: bool, now_ms: u64, max: &InSyncLimits) -> bool {
         let max = InSyncLimits {
             silence_max_ms: max.silence_max_ms.min(max.join_lag_max_ms),
@@ -183,16 +184,16 @@ impl Follower {
 pub struct Leader {
     me: BrokerId,
     epoch: LeaderEpoch,
-    /// Where the log ended when this leader began. It may have records of its epoch before that.
+    /// The log end when this broker became leader. The log may have records of the same epoch before it.
     start: EndOffset,
-    /// A client may have been told that the records before it are deleted.
+    /// A client may have seen a response saying that the records before this offset are deleted.
     deleted_before: Offset,
     durability: Durability,
     own: Ends,
     /// Followers that have reported in this epoch.
     followers: BTreeMap<BrokerId, Follower>,
     in_sync: InSync,
-    /// When the followers were first reviewed. Before that, silence proves nothing.
+    /// The time of the first ISR check. A follower's inactivity counts only from then on.
     reviewed_since_ms: Option<u64>,
     high_watermark: EndOffset,
 }
@@ -203,7 +204,7 @@ impl Leader {
         Self::with_terms(start, InSyncTerms::default())
     }
 
-    /// The same, with what the metadata says of the in-sync set.
+    /// Like `new`, with the ISR's metadata.
     pub fn with_terms(start: LeaderStart, terms: InSyncTerms) -> Self {
         let mut leader = Self {
             me: start.me,
@@ -231,14 +232,14 @@ impl Leader {
         self.high_watermark
     }
 
-    /// Whether the high watermark is still before the start of this leader. Then an earlier leader may have told
-    /// of a later one (KIP-207).
+    /// Whether the high watermark is still below the offset at which this leader started. Then an earlier leader may
+    /// have reported a higher one (KIP-207).
     pub fn lags_behind_its_start(&self) -> bool {
         self.high_watermark < self.start
     }
 
-    /// Whether another replica may lead by now, without this leader's knowledge. That is so unless each replica that a
-    /// clean election may choose has fetched in this epoch since a time. `eligible` are those outside the in-sync set.
+    /// Whether another replica may have become leader without this one knowing. That is possible unless every candidate
+    /// of a clean election has fetched in this epoch since `since_ms`. `eligible` lists the candidates outside the ISR.
     pub fn may_be_replaced(&self, eligible: &[BrokerId], since_ms: u64) -> bool {
         let is_silent = |id: BrokerId| {
             self.followers.get(&id).is_none_or(|one| one.fetched_ms < Some(since_ms))
@@ -261,21 +262,21 @@ impl Leader {
         self.in_sync.counted().len() == 1 && !self.in_sync.is_below_min()
     }
 
-    /// The local log grew to `end`. Gives the new high watermark if it moved.
+    /// Records that the local log grew to `end`. Returns the new high watermark if it moved.
     pub fn appended(&mut self, end: EndOffset) -> Option<EndOffset> {
         self.own.log = self.own.log.max(end);
         self.advance()
     }
 
-    /// The local log is on stable storage up to `end`. Gives the new high watermark if it moved.
+    /// Records that the local log is on stable storage up to `end`. Returns the new high watermark if it moved.
     pub fn synced(&mut self, end: EndOffset) -> Option<EndOffset> {
         self.own.durable = self.own.durable.max(end.min(self.own.log));
         self.advance()
     }
 
-    /// A follower has told how far it holds the log. Gives the new high watermark if it moved.
+    /// Records a follower's reported log position. Returns the new high watermark if it moved.
     ///
-    /// A report may go back: a follower that was truncated holds less than it did.
+    /// The position may move back, because the follower may have truncated its log.
     pub fn reported(&mut self, report: FollowerReport) -> Option<EndOffset> {
         self.take_report(report, false)
     }
@@ -290,10 +291,10 @@ impl Leader {
         self.advance()
     }
 
-    /// A follower fetches. `known` is what the leader's log knows of the latest epoch in the follower's log.
+    /// Handles a follower's fetch. `known` is the lookup of the follower's latest epoch in the leader's log.
     ///
     /// # Errors
-    /// Both are not in the same epoch. The follower asks again once it has newer metadata.
+    /// Leader and follower are in different epochs. The follower retries once it has newer metadata.
     pub fn fetched(
         &mut self,
         by: FollowerRun,
@@ -328,7 +329,7 @@ impl Leader {
         Ok(Fetched::InStep { moved })
     }
 
-    /// A follower has fetched at `at_ms` and not named this partition, because its last report still holds.
+    /// Records a fetch at `at_ms` that omitted this partition, because the follower's position has not changed.
     pub fn heard(&mut self, by: FollowerRun, at_ms: u64) {
         if let Some(follower) = self.followers.get_mut(&by.replica)
             && follower.broker_epoch == Some(by.broker_epoch)
@@ -347,26 +348,27 @@ impl Leader {
         in_sync.filter(move |id| self.followers.get(id).is_some_and(has))
     }
 
-    /// Whether a follower that lacks committed records has fetched since a time.
+    /// Whether a follower that lacks committed records has fetched since `since_ms`.
     pub fn has_follower_behind(&self, since_ms: u64) -> bool {
         let mut alive = self.followers.values().filter(|one| one.fetched_ms >= Some(since_ms));
         alive.any(|follower| follower.ends.log < self.high_watermark)
     }
 
-    /// The records before an offset are deleted. A replica that still has them does not join the in-sync set,
+    /// Records that the log is deleted before an offset. A replica that still has those records cannot join the ISR,
     /// because it would serve them again if it were elected.
     pub fn records_deleted(&mut self, before: Offset) {
         self.deleted_before = self.deleted_before.max(before);
     }
 
-    /// The least log start of these followers and of all that the high watermark waits for. `None` if there are none.
+    /// The lowest log start offset of the followers in `also` and those that the high watermark waits for. `None` if
+    /// there are none.
     pub fn least_log_start(&self, also: impl Iterator<Item = BrokerId>) -> Option<Offset> {
         let others = self.in_sync.counted().iter().copied().chain(also).filter(|id| *id != self.me);
         others.map(|id| self.followers.get(&id).map_or(Offset(0), |one| one.log_start)).min()
     }
 
-    /// Forgets what an earlier run of the follower's broker has told: a power cut may have shortened its log.
-    /// Returns whether the fetch has news, which it has not if a later one has overtaken it.
+    /// Resets the follower's state if its broker has restarted, because a power cut may have shortened its log. Returns
+    /// `false` if the fetch is stale because a later one arrived first.
     fn meet(&mut self, by: FollowerRun) -> Result<bool, FetchRefused> {
         let follower = self.followers.entry(by.replica).or_default();
         if Some(by.broker_epoch) < follower.broker_epoch {
@@ -381,14 +383,13 @@ impl Leader {
         Ok(has_news)
     }
 
-    /// The controller decided on the in-sync set. Gives the new high watermark if it moved.
+    /// Applies an ISR that the controller has committed. Returns the new high watermark if it moved.
     pub fn in_sync_changed(&mut self, in_sync: &[BrokerId]) -> Option<EndOffset> {
         self.in_sync.confirm(in_sync);
         self.advance()
     }
 
-    /// The metadata of the partition has changed, or its configuration. Gives the new high watermark if it
-    /// moved.
+    /// Applies a change of the partition's metadata or configuration. Returns the new high watermark if it moved.
     pub fn follow_metadata(
         &mut self,
         in_sync: &[BrokerId],
@@ -398,12 +399,12 @@ impl Leader {
         self.advance()
     }
 
-    /// Decides which replicas should be in sync. Gives the set to ask the controller for, if it is another one
-    /// or if the answer to an earlier wish was lost. Call it every second or two, and not while a wish is on its
-    /// way.
+    /// Decides which replicas should be in the ISR. Returns a request for the controller if the ISR should change, or
+    /// if the response to an earlier request was lost. Call it every second or two, but not while a request is in
+    /// flight.
     ///
-    /// `may_join` says whether the metadata lets a broker join that has registered with this epoch, -1 for any.
-    /// The high watermark may have moved afterwards.
+    /// `may_join` says whether the metadata allows a broker with this broker epoch (-1 for any) in the ISR. The call
+    /// may move the high watermark.
     pub fn review_in_sync(
         &mut self,
         now_ms: u64,
@@ -451,8 +452,8 @@ impl Leader {
         wish
     }
 
-    /// The set to ask the controller for if this leader's disk is full: the followers in sync that have room. `None` if they
-    /// are too few to commit.
+    /// The ISR to request if this leader's disk is full: the in-sync followers that have free space. `None` if they are
+    /// too few to commit.
     pub fn hand_over(&self) -> Option<InSyncWish> {
         let with_room = |id: &BrokerId| {
             Some((*id, self.followers.get(id).filter(|one| !one.is_full)?.broker_epoch?))
@@ -465,8 +466,8 @@ impl Leader {
         })
     }
 
-    /// The controller has answered a wish that named these epochs, or the answer is lost. Gives the new high
-    /// watermark if it moved.
+    /// Handles the controller's response to an ISR change request with these epochs, or the loss of that response.
+    /// Returns the new high watermark if it moved.
     pub fn in_sync_answered(
         &mut self,
         leader_epoch: LeaderEpoch,
@@ -479,30 +480,30 @@ impl Leader {
         self.advance()
     }
 
-    /// The topic's durability was changed. Gives the new high watermark if it moved; it never
-    /// moves back, since what was answered stays answered.
+    /// Applies a change of the topic's durability. Returns the new high watermark if it moved. It never moves back,
+    /// because acknowledgements cannot be revoked.
     pub fn durability_changed(&mut self, durability: Durability) -> Option<EndOffset> {
         self.durability = durability;
         self.advance()
     }
 
-    /// Which end counts.
+    /// Decides whether the written or the synced end counts toward the high watermark.
     pub fn durability(&self) -> Durability {
         self.durability
     }
 
-    /// Whether a follower has to be told to sync, because it works with a lower durability than this leader.
+    /// Whether the leader must ask a follower to sync, because the follower uses a weaker durability.
     pub fn wants_sync_of(&self, follower: &LogPosition) -> bool {
         self.durability == Durability::Fsync && !follower.syncs
     }
 
-    /// Whether the high watermark cannot reach `end` before another replica has, or has joined.
+    /// Whether the high watermark cannot reach `end` until another replica reaches it or joins the ISR.
     pub fn waits_for_others(&self, end: EndOffset) -> bool {
         let mut others = self.in_sync.counted().iter().filter(|replica| **replica != self.me);
         self.in_sync.is_below_min() || others.any(|replica| self.end_of(*replica) < end)
     }
 
-    /// The end that counts of a replica.
+    /// The end offset of a replica that counts toward the high watermark.
     fn end_of(&self, replica: BrokerId) -> EndOffset {
         let ends = match replica == self.me {
             true => self.own,

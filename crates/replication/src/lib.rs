@@ -6,7 +6,7 @@
 //!
 //! - A [`Leader`] takes appends, syncs, followers' fetches and the controller's decisions. It returns the high
 //!   watermark whenever that moves.
-//! - A [`Follower`] takes the leader's answers, and returns the next [`Step`] for its log.
+//! - A [`Follower`] takes the leader's responses, and returns the next [`Step`] for its log.
 //! - A [`Role`] is one of the two, or neither.
 //!
 //! # Internals

@@ -1,29 +1,29 @@
 //! Keeps deleted keys from coming back through a replica that has missed their tombstones.
 //!
-//! Compaction removes a *marker* (a tombstone, or the end of a transaction) some time after the records that it makes
-//! void. An example of the danger:
+//! Compaction removes a *marker* (a tombstone, or the end of a transaction) some time after the records that it
+//! invalidates. An example of the danger:
 //!
 //! 1. A follower copies `k=1` at offset 5, and goes away.
 //! 2. The leader appends a tombstone for `k` at offset 9. Compaction removes offset 5, and later offset 9.
 //! 3. The follower returns and copies the rest. It still has `k=1`, and serves it when it leads.
 //!
-//! So a leader keeps markers while a follower is catching up, and each answer says which markers it may have removed.
-//! A follower that may have missed one discards its log and copies all of it again. Nothing of this is stored: after a
-//! restart a log assumes the worst of the records that it has.
+//! So a leader keeps markers while a follower is catching up, and each fetch response says which markers it may have
+//! removed. A follower that may have missed one discards its log and fetches all of it again. None of this state is
+//! stored: after a restart, a log assumes that any of its markers may have been removed.
 
 use headwater_types::EndOffset;
 
 /// The markers that compaction may have removed from one replica's log.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RemovedMarkers {
-    /// None is missing from here on.
+    /// No marker was removed at or after this offset.
     pub end: EndOffset,
     /// Rises with each removal. Only counts of the same leader epoch can be compared.
     pub count: u64,
 }
 
 impl RemovedMarkers {
-    /// Markers before `end` may be gone now.
+    /// Records that markers before `end` may have been removed.
     pub fn note(&mut self, end: EndOffset) {
         *self = Self { end: self.end.max(end), count: self.count.wrapping_add(1) };
     }

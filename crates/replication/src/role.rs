@@ -1,11 +1,11 @@
-//! The part that a replica plays in its partition.
+//! A replica's role in its partition.
 
 use crate::follower::Follower;
 use crate::in_sync::InSyncTerms;
 use crate::leader::{Leader, LeaderStart};
 use headwater_types::{BrokerId, EndOffset};
 
-/// The part that a replica plays. It keeps the high watermark from one part to the next.
+/// A replica's role. The high watermark carries over from one role to the next.
 #[derive(Clone, Debug)]
 pub enum Role {
     /// This broker leads.
@@ -38,7 +38,7 @@ impl Role {
         }
     }
 
-    /// The leader's state, to be changed.
+    /// Mutable access to the leader's state, if this broker leads.
     pub fn leader_mut(&mut self) -> Option<&mut Leader> {
         match self {
             Self::Leader(leader) => Some(leader),

@@ -1,4 +1,4 @@
-//! Scripts of appends, syncs, fetches and decisions for one leader.
+//! Sequences of appends, syncs, fetches and ISR changes for one leader.
 
 use super::*;
 use crate::follower::LogPosition;
@@ -104,7 +104,7 @@ fn fetch_with(leader: &mut Leader, report: FollowerReport, now_ms: u64) {
     assert!(matches!(fetched, Ok(Fetched::InStep { .. })));
 }
 
-/// The members of the set that the leader asks for, if it does.
+/// The members of the ISR that the leader requests, if it requests a change.
 fn review(leader: &mut Leader, now_ms: u64) -> Option<Vec<(i32, i64)>> {
     let wish = leader.review_in_sync(now_ms, &LIMITS, |_, _| true)?;
     Some(wish.members.iter().map(|(id, epoch)| (id.0, *epoch)).collect())

@@ -12,12 +12,12 @@ pub const REPLICAS: usize = 3;
 /// `min.insync.replicas`.
 const MIN_IN_SYNC: usize = 2;
 
-/// A follower leaves when it was silent through one [`Action::Pass`], or slow through two.
+/// A follower leaves the ISR if it does not fetch during one [`Action::Pass`], or lags during two.
 const LIMITS: InSyncLimits =
     InSyncLimits { silence_max_ms: 5, lag_max_ms: 15, join_lag_max_ms: 10 };
 const PASS_MS: u64 = 10;
 
-/// What may happen. A message is named by its place among those on their way.
+/// One step of a test. A message is identified by its index among those in flight.
 #[derive(Clone, Copy, Debug)]
 pub enum Action {
     /// A replica appends a record, if it believes that it leads.
@@ -26,7 +26,7 @@ pub enum Action {
     /// A replica sends a fetch, if it follows.
     Fetch(usize),
     Deliver(usize),
-    /// A message is delivered and stays on its way.
+    /// A message is delivered, and a copy stays in flight.
     Repeat(usize),
     Lose(usize),
     /// The controller elects a replica, if it is in sync. The replicas learn it later.
@@ -44,7 +44,7 @@ pub enum Action {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Record {
     epoch: LeaderEpoch,
-    /// No two records have the same.
+    /// Unique for each record.
     value: u32,
 }
 
@@ -132,18 +132,18 @@ enum Message {
         by: FollowerRun,
         fetch: FollowerFetch,
     },
-    /// A leader asks the controller for another in-sync set.
+    /// A leader requests an ISR change from the controller.
     Wish {
         from: usize,
         wish: InSyncWish,
     },
-    /// The controller has answered.
+    /// The controller's response.
     Decision {
         to: usize,
         wish: InSyncWish,
         answer: InSyncAnswer,
     },
-    /// The records are read from the leader's log when the answer arrives, as a slice of a file is.
+    /// A fetch response. Its records are read from the leader's log on delivery, as with a file slice.
     Answer {
         from: usize,
         to: usize,
@@ -163,7 +163,7 @@ pub struct Cluster {
     in_sync: Vec<BrokerId>,
     /// How often each process has started.
     broker_epochs: [i64; REPLICAS],
-    /// Fetches of all replicas.
+    /// The number of fetches by all replicas.
     fetches: u64,
     /// Every record that was below the high watermark of a leader.
     committed: Vec<Record>,
@@ -205,7 +205,7 @@ impl Cluster {
         self.run(&[Action::Fetch(replica), Action::Deliver(0), Action::Deliver(0)])
     }
 
-    /// The leader reviews who is in sync, and the controller answers at once.
+    /// The leader checks its ISR, and the controller responds at once.
     pub fn review(&mut self) -> &mut Self {
         self.lose_all();
         let leader = self.leader;
@@ -224,13 +224,13 @@ impl Cluster {
         self.replicas.iter().map(|one| length(one.role.high_watermark())).collect()
     }
 
-    /// Lets the faults end, and has all replicas get everything.
+    /// Stops the faults, and lets all replicas catch up.
     pub fn settle(&mut self) {
         for replica in 0..REPLICAS {
             self.run(&[Action::Learn(replica)]);
         }
-        // A fetch cuts one epoch at least. Then one brings the records, one reports them, and one brings
-        // the high watermark.
+        // Each fetch truncates at least one epoch. Three more fetches get the records, report them, and get the high
+        // watermark.
         let epochs_max = self.replicas.iter().map(|one| one.log.epochs.len()).max();
         for _ in 0..epochs_max.unwrap_or(0) + 3 {
             for replica in 0..REPLICAS {
@@ -314,7 +314,7 @@ impl Cluster {
         self.leader = replica;
     }
 
-    /// What the controller makes of a wish, with the checks of the crate `metadata`.
+    /// The controller's response to an ISR change request, with the same checks as the `metadata` crate.
     fn decide(&mut self, wish: &InSyncWish) -> InSyncAnswer {
         if (wish.leader_epoch, wish.partition_epoch) != (self.epoch, self.partition_epoch) {
             return InSyncAnswer::Unknown;
@@ -439,7 +439,7 @@ impl Cluster {
             assert!(high_watermark <= self.committed.len(), "more than is committed");
         }
         for id in &self.in_sync {
-            // Each of them may be elected.
+            // Any ISR member may be elected.
             let own = self.replicas[place(*id)].log.records.get(..self.committed.len());
             assert_eq!(own, Some(&self.committed[..]), "replica {id} lost committed records");
         }

@@ -4,7 +4,7 @@
 //! below their high watermarks, and no high watermark passes what is committed. In the end, without further
 //! faults, all logs become equal and all replicas are in sync, in a bounded number of fetches.
 //!
-//! Replicas leave and join the in-sync set, and only its members are elected.
+//! Replicas leave and join the ISR, and only its members are elected.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
@@ -60,7 +60,7 @@ fn one_committed() -> Cluster {
     cluster
 }
 
-/// KIP-101: the follower's high watermark lags, so it must not cut its log there.
+/// KIP-101: the follower's high watermark lags, so the follower must not truncate to it.
 #[test]
 fn a_follower_that_restarts_keeps_what_it_does_not_know_to_be_committed() {
     let mut cluster = one_committed();
@@ -74,7 +74,7 @@ fn a_follower_that_restarts_keeps_what_it_does_not_know_to_be_committed() {
 #[test]
 fn a_follower_goes_back_to_the_last_common_epoch() {
     let mut cluster = one_committed();
-    // Replica 1 leads in epoch 2, replica 2 in epoch 3, and neither reaches anybody.
+    // Replica 1 leads in epoch 2 and replica 2 in epoch 3, and neither replicates its records.
     cluster.run(&[Elect(1), Learn(1), Append(1), Append(1)]);
     cluster.run(&[Elect(2), Learn(2), Append(2), Append(2), Append(2)]);
     cluster.run(&[Elect(1), Learn(1), Append(1)]);
@@ -91,7 +91,7 @@ fn an_epoch_without_records_does_not_keep_logs_apart() {
     assert_eq!(cluster.lengths(), [2, 2, 2]);
 }
 
-/// KAFKA-15608: the new leader has not written yet, and must know all the same where its epoch begins.
+/// KAFKA-15608: the new leader has not written yet, but must still know where its epoch begins.
 #[test]
 fn a_leader_that_has_not_written_yet_has_others_cut_their_logs() {
     let mut cluster = one_committed();
@@ -100,12 +100,12 @@ fn a_leader_that_has_not_written_yet_has_others_cut_their_logs() {
     assert_eq!(cluster.lengths(), [1, 1, 1]);
 }
 
-/// KAFKA-18723: the answer is read from a log that has followed a new leader meanwhile.
+/// KAFKA-18723: the response is read from a log that has since followed a new leader.
 #[test]
 fn a_late_answer_brings_nothing_newer_than_its_epoch() {
     let mut cluster = one_committed();
     cluster.run(&[Fetch(2), Deliver(0)]);
-    // The answer to replica 2 is on its way. Replica 0 now follows replica 1.
+    // The response to replica 2 is in flight. Replica 0 now follows replica 1.
     cluster.run(&[Elect(1), Learn(1), Append(1), Learn(0), Fetch(0), Deliver(1), Deliver(1)]);
     assert_eq!(cluster.lengths(), [2, 2, 1]);
     cluster.run(&[Deliver(0)]);
