@@ -1,15 +1,14 @@
 //! State machines that live in a compacted topic: groups and transactions.
 //!
-//! The state is the newest value of every record key. A [`Machine`] meets a request and decides;
-//! what it decides are records, and each is in force as soon as it is emitted ([`Turn::emit`]). The
-//! [`Shard`] around it, one for each led partition of the topic, sees to it that nobody learns of
-//! anything that may be taken back: an answer leaves when the log has committed the last record that
-//! stood when it was given. Loading is the same `apply` over the log ([`Loader`]).
+//! The state is the latest value of every record key. A [`Machine`] handles a request by emitting records, and each
+//! record is applied as soon as it is emitted ([`Turn::emit`]). A [`Shard`] wraps the machine of each partition that
+//! this broker leads, and hides uncommitted state from clients: it holds a response until the log has committed all
+//! records written before it. Loading runs the same `apply` over the log ([`Loader`]).
 //!
-//! Nothing here does I/O or knows a clock. The owner of the partition appends the records of an [`Output`]
-//! as one batch, at once, and says how that went.
+//! This crate does no I/O and reads no clock. The partition's owner immediately appends the records of an [`Output`] as
+//! one batch, and reports the result.
 //!
-//! Time is an input, too. A machine keeps its later work in [`Timers`]:
+//! Time is an input, too. A machine schedules future work in [`Timers`]:
 //!
 //! ```
 //! use headwater_coordinator::Timers;
@@ -26,7 +25,7 @@
 //! written.
 //!
 //! - Applying a record returns the record that undoes it. So the shard undoes a failed step with the same `apply`.
-//! - Effects, and answers to reads, wait for the commit too.
+//! - Effects, and responses to reads, wait for the commit too.
 //! - When the partition's leadership moves, the shard answers all waiting requests.
 //! - State that is only in memory, such as waiting members and times of heartbeats, must be safe to lose at a
 //!   failover.

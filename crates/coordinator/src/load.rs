@@ -1,4 +1,4 @@
-//! Brings a machine to the state that its log holds.
+//! Rebuilds a machine's state by replaying its log.
 
 use crate::open_transactions::OpenTransactions;
 use crate::{Machine, Shard};
@@ -9,10 +9,9 @@ use headwater_types::{EndOffset, Now, Offset};
 /// How large a batch may be once it is uncompressed.
 const BATCH_BYTES_MAX: usize = 256 << 20;
 
-/// A machine that is being loaded. Nobody can ask it anything yet.
+/// A machine that is being loaded. It cannot handle requests yet.
 ///
-/// Records that cannot be read are passed over and counted, so that one of them costs no more than
-/// the key that it is about.
+/// Unreadable records are skipped and counted, so that a bad record affects only its own key.
 pub struct Loader<M: Machine> {
     machine: M,
     end: EndOffset,
@@ -20,7 +19,7 @@ pub struct Loader<M: Machine> {
     open: OpenTransactions<M::Record>,
 }
 
-/// What a loader could not read.
+/// The records and batches that a loader could not read.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Skipped {
     /// How many records or batches.
@@ -49,7 +48,8 @@ impl<M: Machine> Loader<M> {
 
     /// Applies the next batch of the log.
     ///
-    /// The records of a transaction take effect when it commits, unless a later record of the same key is in force.
+    /// The records of a transaction take effect when it commits, unless a later record with the same key has already
+    /// been applied.
     pub fn apply(&mut self, batch: &ValidBatch) {
         let header = *batch.header();
         self.end = header.end_offset();
@@ -88,13 +88,13 @@ impl<M: Machine> Loader<M> {
         }
     }
 
-    /// What could not be read so far.
+    /// The records and batches skipped so far.
     pub fn skipped(&self) -> &Skipped {
         &self.skipped
     }
 
-    /// The log was read to its end: from now on there may be requests. Answers wait until
-    /// `high_watermark` has reached what was read.
+    /// Ends loading at the end of the log, and returns a shard that accepts requests. Responses wait until
+    /// `high_watermark` covers all loaded records.
     pub fn finish(mut self, now: Now, world: &M::World, high_watermark: EndOffset) -> Shard<M> {
         self.machine.loaded(now, world);
         Shard::new(self.machine, self.open, self.end, high_watermark)

@@ -1,4 +1,4 @@
-//! What a state machine must be able to do to live in a topic.
+//! The trait for a state machine that is stored in a topic.
 
 use crate::{Replies, Turn};
 use bytes::Bytes;
@@ -8,55 +8,53 @@ use headwater_types::{ErrorCode, Now};
 /// A record as the log keeps it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogRecord {
-    /// What it is about.
+    /// The record's key.
     pub key: Bytes,
-    /// The newest state of that; `None` when there is none any more.
+    /// The key's latest value, or `None` for a tombstone.
     pub value: Option<Bytes>,
 }
 
 /// A state machine whose state is the newest value of each key of a compacted topic.
 ///
-/// It may keep more in memory than its records say (who waits, when somebody was last heard of); all
-/// of that must be dispensable, since the next coordinator starts without it.
+/// It may keep more state in memory than its records hold, such as waiting requests and heartbeat times. That state
+/// must be safe to lose, because the next coordinator starts without it.
 pub trait Machine: Sized {
-    /// A key with its new value, or with none.
+    /// A key with its new value, or a tombstone.
     type Record;
-    /// What it is asked.
+    /// The requests that the machine handles.
     type Request;
-    /// What it answers.
+    /// The machine's responses.
     type Response;
-    /// What it may look at besides itself: settings, topics.
+    /// The external state that the machine may read, such as settings and topics.
     type World: ?Sized;
-    /// What it is told without being asked, such as that a topic was deleted.
+    /// Notifications that need no response, such as the deletion of a topic.
     type News;
-    /// What it tells whoever runs the broker.
+    /// The events and effects that the machine reports to the broker.
     type Event;
 
-    /// Reads a record of the log; `None` for one that this machine leaves alone.
+    /// Decodes a record from the log. Returns `None` for a record that this machine ignores.
     ///
     /// # Errors
     ///
-    /// It is none that this version knows. It is passed over.
+    /// This version cannot decode the record. The loader skips it.
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Self::Record>, DecodeError>;
 
-    /// Writes a record for the log.
+    /// Encodes a record for the log.
     ///
     /// # Errors
     ///
-    /// It cannot be written: some text is too long for its length field. All of its turn is taken
-    /// back.
+    /// A string is too long for its length field. All records of the turn are rolled back.
     fn encode(record: &Self::Record) -> Result<LogRecord, EncodeError>;
 
-    /// Puts a record into force and returns the one that takes it back.
+    /// Applies a record, and returns the record that undoes it.
     ///
-    /// The log may have lost what came before: a value may follow on nothing, and what is removed may
-    /// not exist.
+    /// Earlier records may be gone from the log, so the state that a record updates or removes may not exist.
     fn apply(&mut self, record: Self::Record) -> Self::Record;
 
-    /// All of the log was applied: from now on there will be requests.
+    /// Called after the whole log has been applied, before the first request.
     fn loaded(&mut self, now: Now, world: &Self::World);
 
-    /// Decides about a request. The answer is given to `turn`, now or in a later turn.
+    /// Handles a request. The response goes to `turn`, now or in a later turn.
     fn handle(
         &mut self,
         turn: &mut Turn<'_, Self>,
@@ -64,18 +62,18 @@ pub trait Machine: Sized {
         request: Self::Request,
     );
 
-    /// Hears of something that nobody waits for.
+    /// Handles a notification that needs no response.
     fn learn(&mut self, turn: &mut Turn<'_, Self>, news: Self::News);
 
-    /// Does what is due at `turn.now`.
+    /// Runs the work that is due at `turn.now`.
     fn tick(&mut self, turn: &mut Turn<'_, Self>);
 
     /// When [`Machine::tick`] has something to do next, on the monotonic clock.
     fn next_deadline_ms(&self) -> Option<u64>;
 
-    /// The records of a turn could not be written and were taken back, newest first. Brings what is
-    /// only in memory into line with them. Whoever waited for it is answered here; those whom the
-    /// failed turn itself answered are told by the shard.
+    /// Called after a turn's records failed to append and were rolled back, newest first. Makes the in-memory state
+    /// consistent with the rollback, and returns responses for the requests that waited on that state. The shard fails
+    /// the responses of the failed turn itself.
     fn reverted(
         &mut self,
         now: Now,
@@ -83,12 +81,12 @@ pub trait Machine: Sized {
         reverted: &[Self::Record],
     ) -> Replies<Self::Response>;
 
-    /// Everybody who still waits for an answer, for [`Shard::unload`](crate::Shard::unload).
+    /// Returns error responses for all waiting requests, for [`Shard::unload`](crate::Shard::unload).
     fn abandon(self) -> Replies<Self::Response>;
 
-    /// The answer to a request that is not even looked at.
+    /// The error response for a request that is rejected without being handled.
     fn refuse(request: &Self::Request, error: ErrorCode) -> Self::Response;
 
-    /// Makes an answer one that says that nothing came of it.
+    /// Turns a response into an error response.
     fn fail(response: Self::Response, error: ErrorCode) -> Self::Response;
 }

@@ -1,7 +1,7 @@
 //! The records of producers' transactions that have not ended yet.
 //!
-//! Such a record takes effect when its transaction commits, unless a record of the same key behind it is in force by
-//! then. Compaction keeps the same record, so a machine is the same after it is loaded again.
+//! Such a record takes effect when its transaction commits, unless a later record with the same key has been applied by
+//! then. Compaction keeps the same record, so reloading gives the same state.
 
 use bytes::Bytes;
 use headwater_types::ProducerId;
@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 /// The newest record of each key and producer.
 pub(crate) struct OpenTransactions<R> {
-    /// Each record has its number in the order of the log.
+    /// Each record has a sequence number in log order.
     written: BTreeMap<ProducerId, BTreeMap<Bytes, (u64, R)>>,
     count: u64,
 }
@@ -30,18 +30,18 @@ impl<R> OpenTransactions<R> {
         self.written.values().flat_map(BTreeMap::values).map(|(_, record)| record)
     }
 
-    /// The log has a record of a transaction.
+    /// Tracks a transactional record that was appended to the log.
     pub fn add(&mut self, producer: ProducerId, key: Bytes, record: R) {
         self.count += 1;
         self.written.entry(producer).or_default().insert(key, (self.count, record));
     }
 
-    /// The log has a record outside of transactions.
+    /// Handles a non-transactional record, which supersedes all pending records with its key.
     pub fn overwrite(&mut self, key: &Bytes) {
         self.forget_before(key, u64::MAX);
     }
 
-    /// The log has a marker. Returns the records that take effect.
+    /// Handles a transaction marker. Returns the records that take effect.
     pub fn end(&mut self, producer: ProducerId, commit: bool) -> Vec<R> {
         let written = self.written.remove(&producer).filter(|_| commit).unwrap_or_default();
         let take = |(key, (number, record))| {

@@ -1,40 +1,40 @@
-//! A machine at work on one partition: sees to it that nobody learns what may be taken back.
+//! Runs a machine on one partition, and keeps clients from seeing state that may be rolled back.
 
 use crate::open_transactions::OpenTransactions;
 use crate::{LogRecord, Machine, Turn};
 use headwater_types::{EndOffset, ErrorCode, Now, ProducerId, Ticket};
 use std::collections::VecDeque;
 
-/// How long an answer may wait for its commit, in ms: as long as Apache Kafka lets a coordinator's write take. The
-/// replicas that are missing may stay away for good.
+/// How long a response may wait for its commit, in ms. This is Apache Kafka's coordinator write timeout. A limit is
+/// needed because missing replicas may never return.
 const COMMIT_MAX_MS: u64 = 5_000;
 
-/// Answers with those who get them.
+/// Responses, each with the ticket of its request.
 pub type Replies<R> = Vec<(Ticket, R)>;
 
-/// What one step asks for.
+/// The result of one step, which the partition's owner must act on.
 #[must_use]
 #[derive(Debug)]
 pub struct Output<R, E> {
-    /// Where not empty, to be appended to the partition as one batch, before anything else is handed
-    /// in; then [`Shard::appended`] or [`Shard::append_failed`] must follow.
+    /// If there are any, the owner must append them as one batch before any other input, and then call
+    /// [`Shard::appended`] or [`Shard::append_failed`].
     pub records: Vec<LogRecord>,
-    /// To be sent now.
+    /// The responses to send now.
     pub replies: Replies<R>,
-    /// What has happened, for the broker's log. It is not taken back when an append fails.
+    /// Events for the broker's log. They are not rolled back if the append fails.
     pub events: Vec<E>,
 }
 
-/// A loaded machine, the newest record of which stands in the log of one partition that is led here.
+/// A loaded machine, backed by the log of one partition that this broker leads.
 pub struct Shard<M: Machine> {
     machine: M,
     open: OpenTransactions<M::Record>,
-    /// The end of the log behind the machine's last record.
+    /// The log end offset after the machine's last record.
     written: EndOffset,
     high_watermark: EndOffset,
-    /// Answers that rest on records that are not committed yet, in the order of their offsets.
+    /// Responses that depend on uncommitted records, in offset order.
     waiting: VecDeque<Waiting<M::Response>>,
-    /// Effects, each with the end that must be committed first. They wait without a limit.
+    /// Effects, each with the end offset that must be committed first. They never time out.
     effects: VecDeque<(EndOffset, M::Event)>,
     /// When the last step was taken, on the monotonic clock.
     now_ms: u64,
@@ -43,7 +43,7 @@ pub struct Shard<M: Machine> {
 }
 
 struct Waiting<R> {
-    /// What must be committed first.
+    /// The end offset that must be committed first.
     end: EndOffset,
     since_ms: u64,
     replies: Replies<R>,
@@ -55,7 +55,7 @@ struct Unwritten<M: Machine> {
     effects: Vec<M::Event>,
     /// The producer, if the records belong to its transaction.
     producer: Option<ProducerId>,
-    /// Empty unless they concern open transactions.
+    /// The step's records. Kept only if they may affect open transactions.
     records: Vec<LogRecord>,
 }
 
@@ -79,7 +79,7 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// Hands a request in. It is answered under its ticket, here or in a later step.
+    /// Handles a request. Its response carries the ticket, and comes from this step or a later one.
     pub fn handle(
         &mut self,
         now: Now,
@@ -90,8 +90,8 @@ impl<M: Machine> Shard<M> {
         self.step(now, world, None, |machine, turn| machine.handle(turn, ticket, request))
     }
 
-    /// Hands in a request of a producer's transaction. The owner appends its records as a batch of that transaction, and
-    /// they take effect with [`Shard::transaction_ended`].
+    /// Handles a request within a producer's transaction. The owner appends its records as a batch of that transaction,
+    /// and they take effect with [`Shard::transaction_ended`].
     pub fn handle_in_transaction(
         &mut self,
         now: Now,
@@ -103,7 +103,8 @@ impl<M: Machine> Shard<M> {
         self.step(now, world, Some(producer), |machine, turn| machine.handle(turn, ticket, request))
     }
 
-    /// The owner has appended a producer's marker, and the log ends at `end` now. Later answers wait for its commit.
+    /// Reports that the owner has appended a producer's marker, and that the log now ends at `end`. Later responses
+    /// wait for its commit.
     pub fn transaction_ended(&mut self, producer: ProducerId, commit: bool, end: EndOffset) {
         assert!(self.unwritten.is_none(), "the last step's records come first");
         for record in self.open.end(producer, commit) {
@@ -118,7 +119,7 @@ impl<M: Machine> Shard<M> {
         self.effects.drain(..ready).map(|(_, effect)| effect).collect()
     }
 
-    /// Tells what has happened elsewhere.
+    /// Notifies the machine of an external change.
     pub fn learn(
         &mut self,
         now: Now,
@@ -128,7 +129,7 @@ impl<M: Machine> Shard<M> {
         self.step(now, world, None, |machine, turn| machine.learn(turn, news))
     }
 
-    /// Does what is due.
+    /// Runs the work that is due.
     pub fn tick(&mut self, now: Now, world: &M::World) -> Output<M::Response, M::Event> {
         let late = self.give_up(now.monotonic_ms);
         let mut output = self.step(now, world, None, |machine, turn| machine.tick(turn));
@@ -142,7 +143,7 @@ impl<M: Machine> Shard<M> {
         self.machine.next_deadline_ms().into_iter().chain(late_ms).min()
     }
 
-    /// Takes the answers that have waited too long for a commit. What they say may still be committed.
+    /// Fails the responses that have waited too long for a commit. Their records may still be committed.
     fn give_up(&mut self, now_ms: u64) -> Replies<M::Response> {
         let late = self.waiting.partition_point(|waiting| waiting.late_ms() <= now_ms);
         let late = self.waiting.drain(..late).flat_map(|waiting| waiting.replies);
@@ -178,8 +179,8 @@ impl<M: Machine> Shard<M> {
         }
     }
 
-    /// The records of the last step stand in the log, which ends at `end` now. Returns what can be
-    /// sent at once.
+    /// Reports that the last step's records were appended, and that the log now ends at `end`. Returns the responses to
+    /// send now.
     pub fn appended(&mut self, end: EndOffset) -> Replies<M::Response> {
         let Some(Unwritten { replies, effects, producer, records, .. }) = self.unwritten.take()
         else {
@@ -189,7 +190,7 @@ impl<M: Machine> Shard<M> {
         self.written = end;
         for LogRecord { key, value } in records {
             match producer {
-                // Read as the loader reads it. So the record keeps no request in memory.
+                // Decode the record as the loader does, so that it does not keep the request's buffer alive.
                 Some(producer) => {
                     if let Ok(Some(record)) = M::decode(key.clone(), value) {
                         self.open.add(producer, key, record);
@@ -202,8 +203,7 @@ impl<M: Machine> Shard<M> {
         self.release(replies)
     }
 
-    /// The records of the last step could not be appended, and are taken back. Returns what those are
-    /// told who would have been answered.
+    /// Rolls back the last step's records after a failed append. Returns error responses for the affected requests.
     pub fn append_failed(
         &mut self,
         now: Now,
@@ -225,21 +225,21 @@ impl<M: Machine> Shard<M> {
         failed
     }
 
-    /// The log is committed up to `high_watermark`. Returns what can be sent now.
+    /// Reports that the log is committed up to `high_watermark`. Returns the responses to send now.
     pub fn committed(&mut self, high_watermark: EndOffset) -> Replies<M::Response> {
         self.high_watermark = self.high_watermark.max(high_watermark);
         let ready = self.waiting.partition_point(|waiting| waiting.end <= self.high_watermark);
         self.waiting.drain(..ready).flat_map(|waiting| waiting.replies).collect()
     }
 
-    /// Whether an answer or an effect waits for [`Shard::committed`].
+    /// Whether a response or an effect waits for [`Shard::committed`].
     pub fn awaits_commit(&self) -> bool {
         !self.waiting.is_empty()
             || self.effects.back().is_some_and(|(end, _)| *end > self.high_watermark)
     }
 
-    /// The partition is not led here any more. Everybody who still waits is sent to the new
-    /// coordinator: what they asked for may have been done or not.
+    /// Unloads the shard when this broker stops leading the partition. All waiting requests get `NOT_COORDINATOR`, and
+    /// may or may not have taken effect.
     pub fn unload(self) -> Replies<M::Response> {
         let unwritten = self.unwritten.into_iter().flat_map(|step| step.replies);
         let answered = self.waiting.into_iter().flat_map(|one| one.replies).chain(unwritten);
@@ -250,7 +250,7 @@ impl<M: Machine> Shard<M> {
         told
     }
 
-    /// The machine, for figures: some of what it holds may not be committed yet.
+    /// The machine, for metrics. Some of its state may not be committed yet.
     pub fn machine(&self) -> &M {
         &self.machine
     }
@@ -259,7 +259,7 @@ impl<M: Machine> Shard<M> {
         self.effects.extend(effects.into_iter().map(|effect| (self.written, effect)));
     }
 
-    /// Returns the replies of a step that can be sent now. The others wait for the commit of all that stands.
+    /// Returns a step's responses if they can be sent now. Otherwise they wait until all written records are committed.
     fn release(&mut self, replies: Replies<M::Response>) -> Replies<M::Response> {
         if self.written <= self.high_watermark || replies.is_empty() {
             return replies;
@@ -275,8 +275,8 @@ impl<R> Waiting<R> {
     }
 }
 
-/// What a client of the coordinator is told when its partition refuses an append: errors of Produce
-/// that it would not expect, or would take for its own, become the coordinator's.
+/// Maps an append error to the error for the coordinator's client. Produce errors that the client would not expect, or
+/// would blame on its own request, become coordinator errors.
 fn told_for(error: ErrorCode) -> ErrorCode {
     match error {
         ErrorCode::UnknownTopicOrPartition

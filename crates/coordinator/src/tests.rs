@@ -1,4 +1,4 @@
-//! The shard around the smallest machine: numbers by name.
+//! Tests of the shard with a minimal machine: a map of counters.
 
 use crate::{Loader, LogRecord, Machine, Replies, Shard, Turn};
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use headwater_types::{
 };
 use std::collections::BTreeMap;
 
-/// Adds to a number, and answers with it; a request for 0 asks only. Who asks for -1 waits for ever.
+/// Adds to a counter, and responds with its value. Adding 0 only reads. A request with -1 waits forever.
 #[derive(Default)]
 struct Numbers {
     values: BTreeMap<i16, i64>,
@@ -214,7 +214,7 @@ fn whoever_waits_when_the_partition_goes_is_sent_away() {
     assert_eq!(told, [away(1), away(2), away(3)]);
 }
 
-/// A batch of records as the log has it, of a transaction if a producer is named.
+/// Builds a log batch, which is transactional if `producer` is given.
 fn batch(base: i64, producer: Option<i64>, records: &[(i16, Option<i64>)]) -> ValidBatch {
     let stamp =
         |id| ProducerStamp { id: ProducerId(id), epoch: ProducerEpoch(0), base_sequence: 0 };

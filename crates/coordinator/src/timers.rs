@@ -1,11 +1,11 @@
-//! When something is due, for machines that have many things to wait for.
+//! Timers for machines that have many deadlines.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Timers by name, at most one each.
 ///
-/// A deadline that is put off often (a member's session, with every heartbeat) is kept where it
-/// belongs; its timer is only a reminder to look there again, so that putting it off costs nothing.
+/// The caller stores a deadline that moves often, such as a member's session with every heartbeat. Its timer only
+/// reminds the caller to check that deadline again, so extending the deadline costs nothing.
 #[derive(Clone, Debug)]
 pub struct Timers<K> {
     due: BTreeSet<(u64, K)>,
@@ -19,8 +19,7 @@ impl<K> Default for Timers<K> {
 }
 
 impl<K: Ord + Clone> Timers<K> {
-    /// Has `name` come due at `at_ms` of the monotonic clock at the latest: an earlier reminder
-    /// stays.
+    /// Schedules timer `name` for `at_ms` on the monotonic clock, unless it is already set for an earlier time.
     pub fn remind(&mut self, name: K, at_ms: u64) {
         match self.set.get_mut(&name) {
             Some(before_ms) if *before_ms <= at_ms => return,
@@ -35,14 +34,14 @@ impl<K: Ord + Clone> Timers<K> {
         self.due.insert((at_ms, name));
     }
 
-    /// Takes a timer out that is of no use any more.
+    /// Cancels a timer.
     pub fn cancel(&mut self, name: &K) {
         if let Some((name, at_ms)) = self.set.remove_entry(name) {
             self.due.remove(&(at_ms, name));
         }
     }
 
-    /// Whether a timer will come due.
+    /// Whether the timer is scheduled.
     pub fn is_set(&self, name: &K) -> bool {
         self.set.contains_key(name)
     }
@@ -52,7 +51,7 @@ impl<K: Ord + Clone> Timers<K> {
         self.due.first().map(|(at_ms, _)| *at_ms)
     }
 
-    /// Takes out a timer that is due.
+    /// Removes and returns a timer that is due.
     pub fn pop_due(&mut self, now_ms: u64) -> Option<K> {
         if self.next_ms()? > now_ms {
             return None;

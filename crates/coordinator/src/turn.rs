@@ -1,4 +1,4 @@
-//! One turn of a machine: what it may look at, and all that leaves it.
+//! The inputs and outputs of one step of a machine.
 
 use crate::open_transactions::OpenTransactions;
 use crate::{LogRecord, Machine, Replies};
@@ -6,14 +6,14 @@ use headwater_protocol::wire::EncodeError;
 use headwater_types::{Now, Ticket};
 use std::panic::RefUnwindSafe;
 
-/// The surroundings of a machine while it decides.
+/// The context in which a machine handles one input.
 pub struct Turn<'a, M: Machine> {
     /// The time.
     pub now: Now,
     /// Its view of the cluster.
     pub world: &'a M::World,
     pub(crate) records: Vec<LogRecord>,
-    /// These take the records back, in the order of the records.
+    /// The records that undo `records`, in the same order.
     pub(crate) undo: Vec<M::Record>,
     pub(crate) replies: Replies<M::Response>,
     pub(crate) events: Vec<M::Event>,
@@ -24,7 +24,7 @@ pub struct Turn<'a, M: Machine> {
 }
 
 impl<'a, M: Machine> Turn<'a, M> {
-    /// A turn in which nothing was done yet.
+    /// An empty turn.
     pub(crate) fn new(
         now: Now,
         world: &'a M::World,
@@ -54,8 +54,8 @@ impl<'a, M: Machine> Turn<'a, M> {
         }
     }
 
-    /// Puts a record into force, and into the batch that this turn will be in the log. In a producer's transaction the
-    /// record takes effect only when that commits.
+    /// Applies a record, and adds it to this turn's batch for the log. In a producer's transaction, the record takes
+    /// effect only when the transaction commits.
     pub fn emit(&mut self, machine: &mut M, record: M::Record) {
         match M::encode(&record) {
             Ok(encoded) => self.records.push(encoded),
@@ -76,13 +76,13 @@ impl<'a, M: Machine> Turn<'a, M> {
         self.open.records()
     }
 
-    /// Asks the broker for something, once all records up to this turn's are committed. The effect is dropped if they are
-    /// taken back, or if the machine is unloaded before.
+    /// Requests an action from the broker once all records up to this turn's are committed. The effect is dropped if
+    /// they are rolled back, or if the machine is unloaded first.
     pub fn effect(&mut self, effect: M::Event) {
         self.effects.push(effect);
     }
 
-    /// Reports something for the broker's log.
+    /// Reports an event for the broker's log.
     pub fn tell(&mut self, event: M::Event) {
         self.events.push(event);
     }
@@ -92,13 +92,13 @@ impl<'a, M: Machine> Turn<'a, M> {
         self.records.len()
     }
 
-    /// Answers a request, once all that this answer rests on is committed.
+    /// Responds to a request once all records that the response depends on are committed.
     pub fn reply(&mut self, ticket: Ticket, response: M::Response) {
         self.replies.push((ticket, response));
     }
 
-    /// Lets a machine that is a part of this one decide within this turn. `pick` recognises the part's records, and
-    /// `answer` converts its answers.
+    /// Runs a nested machine within this turn. `pick` selects the nested machine's records, and `answer` converts its
+    /// responses.
     #[doc(hidden)]
     pub fn lend<N>(
         &mut self,
@@ -134,7 +134,7 @@ fn append<A, B>(to: &mut Vec<B>, from: Vec<A>, convert: impl FnMut(A) -> B) {
     }
 }
 
-/// The records of open transactions, as a machine or a part of one sees them.
+/// The records of open transactions, as seen by a machine or a nested machine.
 enum Open<'a, R> {
     Own(&'a OpenTransactions<R>),
     Lent(&'a dyn Lent<R>),
