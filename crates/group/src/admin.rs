@@ -1,4 +1,4 @@
-//! What administrators ask: which groups there are, what they are like, and that they go.
+//! The admin APIs: ListGroups, DescribeGroups and DeleteGroups.
 
 use crate::api::{Caller, Response};
 use crate::classic::{ClassicGroup, ClassicMember};
@@ -67,7 +67,7 @@ impl Groups {
         turn.reply(ticket, Response::DescribeGroups(answer));
     }
 
-    /// DeleteGroups: those without members, with all that they have committed.
+    /// DeleteGroups: deletes empty groups and their committed offsets.
     pub(crate) fn delete_groups(
         &mut self,
         turn: &mut Turn<'_>,
@@ -136,7 +136,7 @@ impl Group {
         }
     }
 
-    /// What removes the group and all of its offsets from the log.
+    /// The tombstones for the group and all its offsets.
     fn tombstones(&self, group_id: &Str) -> Vec<Record> {
         let offsets = self.offsets.iter();
         let mut all: Vec<Record> = offsets
@@ -148,7 +148,7 @@ impl Group {
 }
 
 impl ClassicGroup {
-    /// What members say in the group's protocol is told only while it has one.
+    /// The protocol and the members' metadata are reported only while the group is stable.
     fn describe(&self, group_id: &Str) -> DescribedGroup {
         let protocol = self.protocol().filter(|_| self.is_stable());
         DescribedGroup {

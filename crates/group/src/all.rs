@@ -39,17 +39,17 @@ pub enum AnyApi {
     Share(ShareApi),
 }
 
-/// The answer to the [`AnyApi`] of the same name.
+/// The response to the [`AnyApi`] of the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(clippy::large_enum_variant, reason = "a commit needs no box")]
 pub enum AnyResponse {
-    /// To an [`Api`].
+    /// The response to an [`Api`].
     Group(Response),
-    /// To a [`ShareApi`].
+    /// The response to a [`ShareApi`].
     Share(Box<ShareAnswer>),
 }
 
-/// News for [`AllGroups`].
+/// A notification for [`AllGroups`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AnyNews {
     /// The cluster has changed.
@@ -109,7 +109,7 @@ impl AllGroups {
         );
     }
 
-    /// Lets [`Groups`] decide within a turn.
+    /// Runs [`Groups`] as a nested machine within a turn.
     pub(crate) fn lend(
         &mut self,
         turn: &mut AnyTurn<'_>,
@@ -120,8 +120,8 @@ impl AllGroups {
     }
 }
 
-/// The group of a request about one group, and Kafka's error if that is a share group. The APIs of classic members
-/// that are not named here get the same error for a group that does not exist.
+/// The group id of a single-group request, and the error that Kafka returns if it is a share group. The other classic
+/// member APIs need no entry, because their error is the same as for a missing group.
 fn refusal_by_share_group(api: &Api) -> Option<(&Str, ErrorCode)> {
     let group_id = match api {
         Api::JoinGroup(it) => return Some((&it.group_id, ErrorCode::InconsistentGroupProtocol)),
@@ -134,7 +134,7 @@ fn refusal_by_share_group(api: &Api) -> Option<(&Str, ErrorCode)> {
     Some((group_id, ErrorCode::GroupIdNotFound))
 }
 
-/// The groups of a request that reads several.
+/// The group ids in a request that reads several groups.
 fn named_groups(api: &Api) -> Vec<&Str> {
     match api {
         Api::OffsetFetch(it) => it.groups.iter().map(|group| &group.group_id).collect(),
@@ -145,7 +145,7 @@ fn named_groups(api: &Api) -> Vec<&Str> {
     }
 }
 
-/// Corrects an answer of [`Groups`], which takes share groups for missing ones.
+/// Corrects a response of [`Groups`], which reports share groups as missing.
 fn refuse_share_groups(response: &mut Response, shares: &BTreeSet<Str>) {
     let correct = |group_id: &Str, message: &mut Option<Str>, kind: &str| {
         if message.is_some() && shares.contains(group_id) {
@@ -239,7 +239,7 @@ impl Machine for AllGroups {
     fn tick(&mut self, turn: &mut AnyTurn<'_>) {
         self.shares.begin_turn();
         self.tick_share_groups(turn);
-        // One step is one batch. The next step goes on.
+        // A step writes one batch. If share groups have emitted records, the other groups wait for the next step.
         if turn.records() == 0 {
             self.lend(turn, |groups, turn| groups.tick(turn));
         }
@@ -290,7 +290,7 @@ impl AnyRecord {
 }
 
 impl AnyApi {
-    /// The answer to a request of which nothing was done.
+    /// The error response for a request that had no effect.
     pub fn refuse(&self, error: ErrorCode) -> AnyResponse {
         match self {
             Self::Group(api) => AnyResponse::Group(api.refuse(error)),

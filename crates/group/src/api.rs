@@ -1,4 +1,4 @@
-//! What can be asked of a partition's groups, and how each API spells a refusal.
+//! The requests that a partition's groups handle, and each API's error response.
 
 use crate::StreamsHeartbeatAnswer;
 use headwater_protocol::Refuse;
@@ -30,16 +30,16 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Uuid};
 use std::net::IpAddr;
 
-/// A request with what must be known of its sender.
+/// A request and its sender.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Who asks.
+    /// The sender.
     pub caller: Caller,
-    /// What.
+    /// The request body.
     pub api: Api,
 }
 
-/// Who asks, and how.
+/// The sender and context of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Caller {
     /// The client id of the request; empty where it has none.
@@ -48,39 +48,39 @@ pub struct Caller {
     pub host: IpAddr,
     /// The version of the request's API.
     pub api_version: i16,
-    /// Random bits, other ones for each request: a member that it makes is named by them.
+    /// A random id, unique to this request. A member that the request creates gets its id from it.
     pub fresh_id: Uuid,
 }
 
-/// What is asked.
+/// The request body of each group API.
 ///
-/// Requests that name several groups, or none, are for those of this partition only: whoever takes
-/// them from clients parts them, and puts the answers together.
+/// A request that names several groups, or none, covers only this partition's groups. The broker splits the client's
+/// request by partition, and merges the responses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Api {
     /// Become or stay a member of a classic group.
     JoinGroup(JoinGroupRequest),
-    /// Hand out, or get, what each member reads.
+    /// Submit or fetch the assignment.
     SyncGroup(SyncGroupRequest),
-    /// A classic member lives.
+    /// Keep a classic member's session alive.
     Heartbeat(HeartbeatRequest),
-    /// Members go.
+    /// Remove members from a group.
     LeaveGroup(LeaveGroupRequest),
-    /// A group has come so far. Topics have both name and id, as far as either exists.
+    /// Commit offsets. Topics have both name and id, where those exist.
     OffsetCommit(OffsetCommitRequest),
-    /// How far groups have come; in the form of versions 8 and later, topics with both name and id.
+    /// Fetch committed offsets. Uses the layout of version 8 and later, and topics have both name and id.
     OffsetFetch(OffsetFetchRequest),
-    /// Forget how far a group has come.
+    /// Delete committed offsets.
     OffsetDelete(OffsetDeleteRequest),
-    /// Which groups there are.
+    /// List groups.
     ListGroups(ListGroupsRequest),
-    /// What classic groups are like.
+    /// Describe classic groups.
     DescribeGroups(DescribeGroupsRequest),
-    /// Forget groups.
+    /// Delete groups.
     DeleteGroups(DeleteGroupsRequest),
     /// Join, stay in or leave a consumer group (KIP-848).
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
-    /// What consumer groups are like.
+    /// Describe consumer groups.
     ConsumerGroupDescribe(ConsumerGroupDescribeRequest),
     /// Join, stay in or leave a streams group (KIP-1071).
     StreamsGroupHeartbeat(Box<StreamsGroupHeartbeatRequest>),
@@ -88,7 +88,7 @@ pub enum Api {
     StreamsGroupDescribe(StreamsGroupDescribeRequest),
 }
 
-/// The answer to an [`Api`] of the same name.
+/// The response to an [`Api`] of the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant answers that of the same name")]
 pub enum Response {
@@ -109,8 +109,8 @@ pub enum Response {
 }
 
 impl Api {
-    /// The group that a member speaks of itself in: it must have a name. (Committed offsets may be
-    /// kept under the empty name, as old clients did.)
+    /// The group id of a membership request, which must not be empty. Offsets may be committed under an empty group id,
+    /// as old clients did.
     pub(crate) fn member_group(&self) -> Option<&Str> {
         match self {
             Self::JoinGroup(it) => Some(&it.group_id),
@@ -130,7 +130,7 @@ impl Api {
         }
     }
 
-    /// The answer that nothing came of the request, for the one reason `error`.
+    /// The response that rejects the whole request with `error`.
     pub fn refuse(&self, error: ErrorCode) -> Response {
         match self {
             Self::JoinGroup(it) => Response::JoinGroup(it.refused(error, None)),
@@ -160,9 +160,9 @@ impl Api {
 }
 
 impl Response {
-    /// The same answer, had nothing come of the request.
+    /// Turns this response into an error response for the same request.
     pub fn failed(self, error: ErrorCode) -> Self {
-        // A request that names the same items.
+        // Rebuild a request that names the same items, and reject it.
         let request = match self {
             Self::OffsetCommit(mut answer) => {
                 for partition in answer.topics.iter_mut().flat_map(|topic| &mut topic.partitions) {
@@ -170,7 +170,7 @@ impl Response {
                 }
                 return Self::OffsetCommit(answer);
             }
-            // Without a record of it, the member id that was made means nothing.
+            // Drop the generated member id, because no record stores it.
             Self::JoinGroup(_) => Api::JoinGroup(JoinGroupRequest::default()),
             Self::SyncGroup(_) => Api::SyncGroup(SyncGroupRequest::default()),
             Self::Heartbeat(_) => Api::Heartbeat(HeartbeatRequest::default()),

@@ -1,22 +1,22 @@
-//! Until when a member must show itself.
+//! A member's session and rebalance deadlines.
 
 use crate::Removal;
 
-/// Instants on the monotonic clock, in milliseconds. A member that lets one pass is out.
+/// Deadlines on the monotonic clock, in milliseconds. A member that misses one is removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Deadlines {
-    /// The next heartbeat.
+    /// The deadline for the next heartbeat.
     pub(crate) session_ms: Option<u64>,
-    /// It has given up what it must.
+    /// The deadline for revoking partitions.
     pub(crate) revoke_ms: Option<u64>,
-    /// A member of the classic protocol that was told to has joined again.
+    /// The deadline for a classic member to rejoin.
     pub(crate) join_ms: Option<u64>,
-    /// A member of the classic protocol that has joined has asked for its assignment.
+    /// The deadline for a classic member to send SyncGroup after joining.
     pub(crate) sync_ms: Option<u64>,
 }
 
 impl Deadlines {
-    /// What the member has not done by now, if there is anything.
+    /// The reason to remove the member, if it has missed a deadline.
     pub(crate) fn missed(&self, now_ms: u64) -> Option<Removal> {
         let promises = [
             (self.session_ms, Removal::Silent),
@@ -28,7 +28,7 @@ impl Deadlines {
         missed.map(|(_, removal)| removal)
     }
 
-    /// The first of them.
+    /// The earliest deadline.
     pub(crate) fn first_ms(&self) -> Option<u64> {
         [self.session_ms, self.revoke_ms, self.join_ms, self.sync_ms].into_iter().flatten().min()
     }

@@ -1,4 +1,4 @@
-//! What happens in groups that whoever runs the broker may ask about: why nobody reads just now.
+//! Group events that help an operator see why a group is not consuming.
 
 use headwater_protocol::wire::Str;
 use std::fmt;
@@ -6,31 +6,31 @@ use std::fmt;
 /// Something that happened in a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The members of a classic group must join again; until then nobody reads.
+    /// The members of a classic group must rejoin, and consumption pauses until then.
     RebalanceBegun {
-        /// Which group.
+        /// The group id.
         group: Str,
         /// The generation that ends.
         generation: i32,
-        /// Why.
+        /// The reason for the rebalance.
         cause: Cause,
     },
     /// The members of a classic group have got their assignments.
     RebalanceDone {
-        /// Which group.
+        /// The group id.
         group: Str,
         /// The generation that has begun.
         generation: i32,
         /// How many members it has.
         members: usize,
     },
-    /// A member did not do what it had to, and is not one any more.
+    /// A member was removed because it missed a deadline.
     MemberRemoved {
-        /// Which group.
+        /// The group id.
         group: Str,
         /// The member's id.
         member: Str,
-        /// What it did not do.
+        /// The deadline that it missed.
         removal: Removal,
     },
 }
@@ -38,26 +38,26 @@ pub enum Event {
 /// Why members of a classic group must join again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// Somebody new has come.
+    /// A new member has joined.
     Joined,
-    /// A member says something new, or the leader has asked for it.
+    /// A member has rejoined with changed metadata, or the leader has requested a rebalance.
     Rejoined,
-    /// Somebody has gone.
+    /// A member has left.
     Left,
-    /// Somebody was removed.
+    /// A member was removed.
     Removed,
-    /// The group spoke the consumer protocol before.
+    /// The group was downgraded from the consumer protocol.
     Migrated,
 }
 
-/// What a member did not do in time.
+/// Why a member was removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Removal {
-    /// Send heartbeats, within its session timeout.
+    /// It sent no heartbeat within its session timeout.
     Silent,
-    /// Join again, or give up what it had to, within its rebalance timeout.
+    /// It did not rejoin, or did not revoke its partitions, within its rebalance timeout.
     Late,
-    /// Ask for its assignment, within its rebalance timeout.
+    /// It sent no SyncGroup within its rebalance timeout.
     Unsynced,
 }
 

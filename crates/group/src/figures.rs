@@ -1,10 +1,10 @@
-//! What there is to tell of groups as figures: for metrics, without a request.
+//! Read access to groups for metrics, without a request.
 
 use crate::Groups;
 use crate::groups::{Group, Members};
 use headwater_protocol::wire::Str;
 
-/// One group, as it stands. Some of it may not be committed yet.
+/// The current state of one group. Some of it may not be committed yet.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupFigures<'a> {
     /// Its id.
@@ -47,7 +47,7 @@ impl<'a> GroupFigures<'a> {
         }
     }
 
-    /// What it has committed: topic, partition, the next offset to read.
+    /// Its committed offsets, as topic, partition and next offset to read.
     pub fn offsets(&self) -> impl Iterator<Item = (&'a Str, i32, i64)> + use<'a> {
         let offsets = self.group_state.offsets.iter();
         offsets.map(|(topic, partition, committed)| (topic, partition, committed.offset))

@@ -1,4 +1,4 @@
-//! All groups of one partition of `__consumer_offsets`, and who handles what.
+//! All groups of one partition of `__consumer_offsets`, and the dispatch of their requests.
 
 use crate::api::{Api, Request, Response};
 use crate::classic::ClassicGroup;
@@ -26,15 +26,15 @@ const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
 pub struct Groups {
     pub(crate) groups: BTreeMap<Str, Group>,
     pub(crate) timers: Timers<Timer>,
-    /// Where the search for old offsets goes on that was interrupted.
+    /// The group id at which an interrupted offset expiry scan resumes.
     pub(crate) expiry_goes_on: Option<Bound<Str>>,
     /// Topics whose offsets are still to be removed: the ids that were deleted under each name.
     pub(crate) deleted_topics: BTreeMap<Str, BTreeSet<TopicId>>,
-    /// Who waited in a group that a record has put another one in place of.
+    /// Responses for the requests that were waiting in a group when a record replaced it.
     displaced: Replies<Response>,
 }
 
-/// One group: who is in it, and how far it has come.
+/// One group: its members and its committed offsets.
 #[derive(Debug, Default)]
 pub(crate) struct Group {
     pub members: Members,
@@ -58,7 +58,7 @@ impl Default for Members {
 }
 
 impl Members {
-    /// Whether there are none, so that the group may change its protocol or be deleted.
+    /// Whether the group has no members, so that it may change its protocol or be deleted.
     pub fn is_empty(&self) -> bool {
         match self {
             Self::Classic(group) => group.is_empty(),
@@ -67,7 +67,7 @@ impl Members {
         }
     }
 
-    /// Whether any of them reads a topic.
+    /// Whether any member subscribes to a topic.
     pub fn reads(&self, topic: &str) -> bool {
         match self {
             Self::Classic(group) => group.reads(topic),
@@ -105,14 +105,14 @@ impl Group {
 }
 
 impl Groups {
-    /// No group yet.
+    /// Creates an empty set of groups.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// The group of a name, made if need be.
+    /// The group with this id, which is created if it is missing.
     pub(crate) fn group_mut(&mut self, group_id: &Str) -> &mut Group {
-        // The key of a new entry must be a copy, or it would keep the request that it came in.
+        // Copy the key of a new entry, or it would keep the request's buffer alive.
         if !self.groups.contains_key(group_id) {
             self.groups.insert(kept(group_id), Group::default());
         }
@@ -142,8 +142,7 @@ impl Groups {
         Record::GroupMetadata(GroupMetadataKey { group: group_id.clone() }, None)
     }
 
-    /// Puts what the log holds of a classic group into force. What its members are doing is not
-    /// changed by it, except that a group without a record has none.
+    /// Applies a classic group's record. A value leaves the live members unchanged, and a tombstone removes them.
     fn apply_classic(
         &mut self,
         key: GroupMetadataKey,
@@ -169,8 +168,7 @@ impl Groups {
         Record::GroupMetadata(key, before)
     }
 
-    /// Puts others in the place of a group's members. Who waited among them is told to join again,
-    /// when the turn ends.
+    /// Replaces a group's members. Their waiting requests get `REBALANCE_IN_PROGRESS` at the end of the turn.
     pub(crate) fn replace_members(&mut self, group_id: &Str, members: Members) {
         let before = std::mem::replace(&mut self.group_mut(group_id).members, members);
         if let Members::Classic(mut group) = before {
@@ -187,8 +185,8 @@ impl Groups {
         }
     }
 
-    /// Brings a classic group to what the log holds of it, and begins the sessions of its members.
-    /// Whoever waits in it must have been answered.
+    /// Resets a classic group to its state in the log, and starts its members' sessions. The caller must first respond
+    /// to the group's waiting requests.
     pub(crate) fn restore_classic(&mut self, group_id: &str, now: Now) {
         let Some((id, _)) = self.groups.get_key_value(group_id) else { return };
         let id = id.clone();
@@ -216,7 +214,7 @@ impl Groups {
         self.groups.get(group_id).map(|group| matches!(group.members, Members::Classic(_)))
     }
 
-    /// An empty group of another protocol gives way to a member of the classic one.
+    /// Deletes an empty group of another protocol, so that a classic member can join under its id.
     pub(crate) fn make_classic_if_empty(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let members = self.groups.get(group_id).map(|group| &group.members);
         let replaced =
@@ -300,7 +298,7 @@ impl Machine for Groups {
             return turn.reply(ticket, api.refuse(ErrorCode::InconsistentGroupProtocol));
         }
         match api {
-            // An empty group takes the protocol of whoever comes.
+            // An empty group adopts the protocol of the first member that joins.
             Api::JoinGroup(it) if self.is_consumer_group(&it.group_id, false) => {
                 self.join_consumer_group(turn, ticket, &caller, it);
             }
@@ -359,7 +357,7 @@ impl Machine for Groups {
                 Timer::DeletedTopics => self.forget_deleted_topics(turn),
             }
             self.answer_displaced(turn);
-            // What one step writes is one batch: the next step goes on.
+            // A step writes one batch, so the remaining timers wait for the next step.
             if turn.records() > 0 {
                 return;
             }
@@ -395,7 +393,7 @@ impl Machine for Groups {
                 Members::Classic(mut group) => {
                     told.extend(group.abandon(ErrorCode::NotCoordinator));
                 }
-                // Nobody waits there.
+                // These groups have no waiting requests.
                 Members::Consumer(_) | Members::Streams(_) => {}
             }
         }

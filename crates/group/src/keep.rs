@@ -1,17 +1,16 @@
-//! Copies of what outlives its request.
+//! Copies of data that outlives its request.
 //!
-//! Text and bytes of a request are slices of the buffer that the frame came in; whoever keeps one
-//! keeps the whole buffer.
+//! A request's strings and bytes are slices of the receive buffer, so storing one keeps the whole buffer alive.
 
 use bytes::Bytes;
 use headwater_protocol::wire::Str;
 
-/// A text of its own.
+/// Copies a string into its own allocation.
 pub(crate) fn kept(text: &str) -> Str {
     Str::from(text)
 }
 
-/// Bytes of their own.
+/// Copies bytes into their own allocation.
 pub(crate) fn kept_bytes(bytes: &[u8]) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }

@@ -18,8 +18,8 @@
 //! - [`Groups`] leaves the records of share groups (KIP-932) alone, because its enums cannot grow. A broker hosts
 //!   `AllGroups` (`all.rs`), which adds the share groups in `share`.
 //! - A streams group only names its missing topics. The node creates them.
-//! - If a member sends a second JoinGroup, the group answers the first at once. Otherwise the second could never be
-//!   answered, because a connection's answers leave in order.
+//! - If a member sends a second JoinGroup, the group responds to the first at once. Otherwise the first would block the
+//!   second, because a connection's responses are sent in order.
 //! - With KIP-848 a partition belongs to a member until a heartbeat says that it was revoked, or until the session
 //!   or rebalance times out. So when a group changes its protocol, the record lists what members own, not what they
 //!   are assigned.

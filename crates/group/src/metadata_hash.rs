@@ -1,7 +1,7 @@
 //! The hash by which a group notices that one of its topics has changed (KIP-1101).
 //!
-//! It lies in the group's record, so it is computed as Apache Kafka does: XXH3 over the same bytes.
-//! A broker that takes over the log of the other finds its groups settled, and none must rebalance.
+//! The hash is stored in the group's record, so it is computed as in Apache Kafka: XXH3 over the same bytes. Either
+//! broker can then take over the other's log without rebalancing any group.
 
 use crate::World;
 use headwater_protocol::wire::Str;
@@ -9,7 +9,7 @@ use headwater_types::TopicId;
 use std::collections::BTreeSet;
 use twox_hash::XxHash3_64;
 
-/// The number that Kafka's bytes begin with, should they ever change.
+/// The format version with which Kafka prefixes the hashed bytes.
 const LAYOUT: u8 = 0;
 
 /// The hash of those of the named topics that exist.
@@ -50,21 +50,20 @@ fn hash_topic(mut topic: HashedTopic<'_>) -> u64 {
     XxHash3_64::oneshot(&bytes)
 }
 
-/// The hash of all topics that a group subscribes to and that exist, from theirs in the order of
-/// their names; 0 of none.
+/// Combines the hashes of a group's existing subscribed topics, given in name order. Returns 0 if there are none.
 fn hash_group(topics: impl IntoIterator<Item = u64>) -> i64 {
     let bytes: Vec<u8> = topics.into_iter().flat_map(u64::to_le_bytes).collect();
     if bytes.is_empty() { 0 } else { XxHash3_64::oneshot(&bytes).cast_signed() }
 }
 
-/// Java's characters and then how many they are.
+/// Appends the UTF-16 code units of `text`, followed by their count.
 fn put_text(bytes: &mut Vec<u8>, text: &str) {
     bytes.extend(text.encode_utf16().flat_map(u16::to_le_bytes));
     put_number(bytes, text.encode_utf16().count());
 }
 
 fn put_number(bytes: &mut Vec<u8>, number: usize) {
-    // Counts of partitions and of characters in a name: never more.
+    // Partition counts and name lengths always fit into a `u32`.
     bytes.extend(u32::try_from(number).unwrap_or(u32::MAX).to_le_bytes());
 }
 

@@ -1,8 +1,7 @@
 //! Kafka's records of `__consumer_offsets`.
 //!
-//! A key begins with the kind of the record, a value with its version. All versions are read that
-//! Kafka ever wrote; written are those that Apache Kafka 4.3.1 writes. Those of share
-//! groups are in `share/record.rs`.
+//! A key begins with the record type, and a value with its version. We read every version that Kafka ever wrote, and
+//! write those that Apache Kafka 4.3.1 writes. The records of share groups are in `share/record.rs`.
 
 use crate::keep::kept_bytes;
 use bytes::Bytes;
@@ -26,13 +25,13 @@ use headwater_protocol::messages::streams_group_records::{
 };
 use headwater_protocol::wire::{DecodeError, EncodeError, Reader, Writer};
 
-/// Kinds of share groups (9 to 15), and one of streams groups that no release of Kafka writes (18).
+/// The record types of share groups (9 to 15), and a streams group type that no Kafka release writes (18).
 const OTHER_GROUPS: [i16; 8] = [9, 10, 11, 12, 13, 14, 15, 18];
 
 /// Declares the enum and its codec: `variant(key, value) = kind`.
 macro_rules! records {
     ($($(#[doc = $doc:literal])* $variant:ident($key:ty, $value:ty) = $kind:literal,)*) => {
-        /// A key with its newest value; `None` where there is none any more.
+        /// A key with its latest value; `None` for a tombstone.
         #[derive(Clone, Debug, PartialEq, Eq)]
         pub enum Record {
             $($(#[doc = $doc])* $variant($key, Option<$value>),)*
@@ -43,14 +42,14 @@ macro_rules! records {
             ///
             /// # Errors
             ///
-            /// It is none that Apache Kafka 4.3.1 or an earlier one wrote.
+            /// The record has no format that Apache Kafka 4.3.1 or earlier writes.
             pub fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Self>, DecodeError> {
                 let mut key = Reader::new(key);
                 let kind = key.i16()?;
                 let (mut key, value) = match kind {
-                    // Of offsets nothing is kept as it came.
+                    // Offset records need no copy here, because their fields are copied when they are stored.
                     0 | 1 => (key, value),
-                    // Others must not keep the batch in memory that they came in.
+                    // Copy other records, so that they do not keep their batch in memory.
                     _ => (Reader::new(kept_bytes(&key.into_rest())), value.as_deref().map(kept_bytes)),
                 };
                 Ok(Some(match kind {
@@ -62,11 +61,11 @@ macro_rules! records {
                 }))
             }
 
-            /// Writes the record for the log.
+            /// Encodes the record for the log.
             ///
             /// # Errors
             ///
-            /// Some text is longer than its length field can say.
+            /// A string is too long for its length field.
             pub fn encode(&self) -> Result<LogRecord, EncodeError> {
                 match self {
                     $(Self::$variant(key, value) => Ok(LogRecord {
@@ -86,7 +85,7 @@ macro_rules! records {
 }
 
 records! {
-    /// How far a group has come in a partition.
+    /// A group's committed offset for a partition.
     OffsetCommit(OffsetCommitKey, OffsetCommitValue) = 1,
     /// A classic group with its members.
     GroupMetadata(GroupMetadataKey, GroupMetadataValue) = 2,
@@ -94,24 +93,24 @@ records! {
     ConsumerGroupMetadata(ConsumerGroupKey, ConsumerGroupMetadataValue) = 3,
     /// The topics of a consumer group. Kafka before 4.1 wrote it; now it is only removed.
     ConsumerGroupPartitionMetadata(ConsumerGroupKey, ConsumerGroupPartitionMetadataValue) = 4,
-    /// What a member of a consumer group told of itself.
+    /// A consumer group member's identity and subscription.
     ConsumerGroupMemberMetadata(ConsumerGroupMemberKey, ConsumerGroupMemberMetadataValue) = 5,
-    /// Of which epoch the target assignment of a consumer group is.
+    /// The epoch of a consumer group's target assignment.
     ConsumerGroupTargetAssignmentMetadata(
         ConsumerGroupKey,
         ConsumerGroupTargetAssignmentMetadataValue
     ) = 6,
-    /// What a member shall have.
+    /// A member's target assignment.
     ConsumerGroupTargetAssignmentMember(
         ConsumerGroupMemberKey,
         ConsumerGroupTargetAssignmentMemberValue
     ) = 7,
-    /// What a member has.
+    /// A member's current assignment.
     ConsumerGroupCurrentMemberAssignment(
         ConsumerGroupMemberKey,
         ConsumerGroupCurrentMemberAssignmentValue
     ) = 8,
-    /// The topics that a pattern stands for.
+    /// The topics that match a regular expression.
     ConsumerGroupRegularExpression(
         ConsumerGroupRegularExpressionKey,
         ConsumerGroupRegularExpressionValue
@@ -125,12 +124,12 @@ records! {
         ConsumerGroupKey,
         StreamsGroupTargetAssignmentMetadataValue
     ) = 20,
-    /// The tasks that a member shall have.
+    /// A member's target tasks.
     StreamsGroupTargetAssignmentMember(
         ConsumerGroupMemberKey,
         StreamsGroupTargetAssignmentMemberValue
     ) = 21,
-    /// The tasks that a member has.
+    /// A member's current tasks.
     StreamsGroupCurrentMemberAssignment(
         ConsumerGroupMemberKey,
         StreamsGroupCurrentMemberAssignmentValue
@@ -139,7 +138,7 @@ records! {
     StreamsGroupTopology(ConsumerGroupKey, StreamsGroupTopologyValue) = 23,
 }
 
-/// In which version a value is written today.
+/// Chooses the version in which a value is written.
 trait Written: Message {
     fn written_version(&self) -> i16 {
         *Self::VERSIONS.end()
@@ -154,7 +153,7 @@ impl Written for OffsetCommitValue {
 }
 
 impl Written for GroupMetadataValue {
-    /// Version 4 is known since Kafka 3.5 and not written yet.
+    /// Kafka has read version 4 since 3.5, but does not write it yet.
     fn written_version(&self) -> i16 {
         3
     }
@@ -174,7 +173,7 @@ impl Written for StreamsGroupTargetAssignmentMemberValue {}
 impl Written for StreamsGroupCurrentMemberAssignmentValue {}
 impl Written for StreamsGroupTopologyValue {}
 
-/// Kafka reads what a newer version adds behind the fields it knows as if it were not there.
+/// As in Kafka, bytes that a newer version adds after the known fields are ignored.
 pub(crate) fn decode_value<V: Message>(value: Option<Bytes>) -> Result<Option<V>, DecodeError> {
     let Some(value) = value else { return Ok(None) };
     let mut value = Reader::new(value);

@@ -1,15 +1,15 @@
-//! What is removed without being asked for: offsets that are too old, members that have fallen silent.
+//! Batches the tombstones of background cleanup, for expired offsets and timed-out members.
 //!
-//! One step is one batch, and there may be any number of them under names of any length. So each step
-//! takes a part; a batch that the log refuses would be refused for ever.
+//! One step writes one batch, but the number of tombstones and the length of their keys are unbounded. So each step
+//! takes only some, because the log would reject an oversized batch on every retry.
 
 use crate::record::Record;
 
-/// Records of one step. Others wait meanwhile.
+/// The maximum number of records per step, because other requests wait during it.
 const RECORDS_MAX: usize = 1_000;
 
-/// Bytes of their keys. One more record has 64 KiB at most, and the log takes 1 MiB by Kafka's defaults
-/// (`max.message.bytes`).
+/// The limit on a step's total key size. One more record adds at most 64 KiB, and the log accepts 1 MiB by Kafka's
+/// default (`max.message.bytes`).
 const BYTES_MAX: usize = 512 << 10;
 
 /// The tombstones of one step.
@@ -20,23 +20,23 @@ pub(crate) struct Sweep {
 }
 
 impl Sweep {
-    /// Whether the rest is for the next step.
+    /// Whether further tombstones must wait for the next step.
     pub fn is_full(&self) -> bool {
         self.tombstones.len() >= RECORDS_MAX || self.bytes >= BYTES_MAX
     }
 
-    /// Adds one more.
+    /// Adds a tombstone.
     pub fn push(&mut self, tombstone: Record) {
         self.bytes += tombstone.encode().map_or(0, |encoded| encoded.key.len());
         self.tombstones.push(tombstone);
     }
 
-    /// Adds several that belong together.
+    /// Adds tombstones that must be in the same batch.
     pub fn extend(&mut self, tombstones: impl IntoIterator<Item = Record>) {
         tombstones.into_iter().for_each(|tombstone| self.push(tombstone));
     }
 
-    /// All of them.
+    /// The collected tombstones.
     pub fn into_tombstones(self) -> Vec<Record> {
         self.tombstones
     }

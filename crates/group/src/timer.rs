@@ -1,40 +1,40 @@
-//! What a group may have to do later.
+//! The timers of groups.
 
 use headwater_protocol::wire::Str;
 
-/// A reminder to look at something, see [`Timers`](headwater_coordinator::Timers). It may come when
-/// there is nothing to do any more.
+/// A reminder to check a deadline; see [`Timers`](headwater_coordinator::Timers). It may fire when there is nothing
+/// left to do.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Timer {
-    /// A member of a classic group may have been silent for too long, or not have joined at all.
+    /// The session of a classic member, or a pending member id, may have expired.
     Session {
-        /// Whose.
+        /// The group id.
         group: Str,
-        /// Which.
+        /// The member id.
         member: Str,
     },
-    /// A classic group may have waited long enough for its members to join.
+    /// A classic group's join deadline may have passed.
     Join {
-        /// Which.
+        /// The group id.
         group: Str,
     },
-    /// A classic group may have waited long enough for its members to sync.
+    /// A classic group's sync deadline may have passed.
     Sync {
-        /// Which.
+        /// The group id.
         group: Str,
     },
-    /// Members of a consumer group may have been silent for too long, or it may have another target.
+    /// Members of a consumer group may have timed out, or a delayed target assignment may be due.
     Consumer {
-        /// Which.
+        /// The group id.
         group: Str,
     },
-    /// The same for a streams group.
+    /// Members of a streams group may have timed out.
     Streams {
-        /// Which.
+        /// The group id.
         group: Str,
     },
-    /// Offsets may have grown too old.
+    /// Offsets may have expired.
     Expiry,
-    /// Offsets of deleted topics are left.
+    /// Offsets of deleted topics still have to be removed.
     DeletedTopics,
 }

@@ -1,14 +1,14 @@
-//! What a group coordinator must know of the cluster, and its settings.
+//! The cluster metadata and the settings that a group coordinator needs.
 
 use headwater_protocol::wire::Str;
 use headwater_types::TopicId;
 
-/// What is asked of the world while a group is decided about.
+/// The coordinator's read-only view of cluster metadata and settings.
 pub trait World {
     /// The broker's settings.
     fn settings(&self) -> &Settings;
 
-    /// What was set for one group (config resources of type GROUP).
+    /// The overrides for one group (config resources of type GROUP).
     fn group_settings(&self, group: &str) -> GroupSettings;
 
     /// The settings of one streams group.
@@ -22,7 +22,7 @@ pub trait World {
         ShareSettings::default()
     }
 
-    /// The topic of a name.
+    /// Looks up a topic by name.
     fn topic(&self, name: &str) -> Option<Topic>;
 
     /// The name of a topic.
@@ -31,7 +31,7 @@ pub trait World {
     /// The racks on which a partition has replicas, in no particular order.
     fn racks(&self, topic: TopicId, partition: i32) -> Vec<Str>;
 
-    /// Names every topic that whoever asks may know of, in the order of the names.
+    /// Visits the name of every topic that is visible to the caller, in name order.
     fn each_topic(&self, visit: &mut dyn FnMut(&Str));
 }
 
@@ -44,16 +44,16 @@ pub struct Topic {
     pub partitions: i32,
 }
 
-/// What happened to the cluster.
+/// A notification of a change in the cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum News {
-    /// Topics appeared, vanished or have more partitions. Groups look again which they read.
+    /// Topics were created, deleted or expanded. Groups recheck their subscribed topics.
     TopicsChanged,
-    /// Topics were deleted: what was committed for them goes, too.
+    /// Topics were deleted, so their committed offsets must be deleted too.
     TopicsDeleted(Vec<(TopicId, Str)>),
 }
 
-/// What was set for one group; `None` where the broker's setting holds.
+/// The overrides for one group. `None` means that the broker's setting applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupSettings {
     /// `consumer.session.timeout.ms`.
@@ -70,17 +70,17 @@ pub struct GroupSettings {
 pub struct StreamsSettings {
     /// `group.coordinator.rebalance.protocols` has `streams`.
     pub is_enabled: bool,
-    /// How long a member may be silent.
+    /// How long a member may go without a heartbeat.
     pub session_timeout_ms: i32,
-    /// How often members report.
+    /// How often members send heartbeats.
     pub heartbeat_interval_ms: i32,
     /// The least time between two assignments.
     pub assignment_interval_ms: i32,
     /// How long an empty group waits for more members.
     pub initial_rebalance_delay_ms: i32,
-    /// Copies of each task with state that stand by.
+    /// The number of standby replicas of each stateful task.
     pub standby_replicas: i32,
-    /// Members at most.
+    /// The maximum number of members.
     pub max_size: usize,
 }
 
@@ -101,15 +101,15 @@ impl Default for StreamsSettings {
 /// The settings of one share group: its own `share.*`, or the broker's `group.share.*`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ShareSettings {
-    /// How long a member may be silent.
+    /// How long a member may go without a heartbeat.
     pub session_timeout_ms: i32,
-    /// How often members report.
+    /// How often members send heartbeats.
     pub heartbeat_interval_ms: i32,
     /// The least time between two assignments.
     pub assignment_interval_ms: i32,
     /// How long the group waits for the share coordinator.
     pub initialize_retry_interval_ms: u64,
-    /// Members at most.
+    /// The maximum number of members.
     pub max_size: usize,
 }
 
@@ -139,8 +139,7 @@ pub enum MigrationPolicy {
     Bidirectional,
 }
 
-/// The broker's settings, under Kafka's names with dots as underscores. Milliseconds, members and
-/// bytes as the names say.
+/// The broker's settings. They have Kafka's names, with underscores for dots, and the units that those names imply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settings {
     /// `group.coordinator.rebalance.protocols` has `consumer`.
@@ -151,21 +150,21 @@ pub struct Settings {
     pub group_min_session_timeout_ms: i32,
     /// The longest session timeout that a classic member may ask for.
     pub group_max_session_timeout_ms: i32,
-    /// Members of a classic group at most.
+    /// The maximum number of members of a classic group.
     pub group_max_size: usize,
-    /// Characters of text that may be committed with an offset.
+    /// The maximum length of an offset's metadata, in characters.
     pub offset_metadata_max_bytes: usize,
-    /// How long an offset is kept that nobody reads on from.
+    /// How long an unused offset is kept.
     pub offsets_retention_ms: i64,
-    /// How often offsets that are too old are looked for.
+    /// How often the coordinator scans for expired offsets.
     pub offsets_retention_check_interval_ms: i64,
-    /// How long a member of a consumer group may be silent.
+    /// How long a member of a consumer group may go without a heartbeat.
     pub group_consumer_session_timeout_ms: i32,
-    /// How often members of a consumer group report.
+    /// How often members of a consumer group send heartbeats.
     pub group_consumer_heartbeat_interval_ms: i32,
     /// The least time between two assignments of a consumer group.
     pub group_consumer_assignment_interval_ms: i32,
-    /// Members of a consumer group at most.
+    /// The maximum number of members of a consumer group.
     pub group_consumer_max_size: usize,
     /// Names of the assignors that members may ask for; the first is the default.
     pub group_consumer_assignors: Vec<String>,

@@ -1,4 +1,4 @@
-//! The same requests to this coordinator and to Apache Kafka, and their answers side by side.
+//! Sends the same requests to this coordinator and to Apache Kafka, and compares the responses.
 //!
 //! It needs a broker of its own, with `group.initial.rebalance.delay.ms=0`, a topic `orders` of three
 //! partitions and some committed offset (so that the offsets topic exists):
@@ -42,16 +42,16 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, SystemTime};
 
-/// How long an answer may take that the coordinator here has given.
+/// How long to wait for Kafka's response if our coordinator has responded.
 const PATIENCE: Duration = Duration::from_secs(1);
 
-/// How long one is waited for that it has not given. Kafka must have taken up the request by then.
+/// How long to wait for Kafka's response if ours has not responded. Kafka must have processed the request by then.
 const PAUSE: Duration = Duration::from_millis(60);
 
-/// What a consumer of `orders` says of itself.
+/// The encoded subscription of a consumer of `orders`.
 const SUBSCRIPTION: &[u8] = b"\0\x01\0\0\0\x01\0\x06orders\xff\xff\xff\xff\0\0\0\0";
 
-/// Member ids in the order in which they were given out: both sides make up their own.
+/// Member ids in the order in which they were issued, because each side generates its own.
 #[derive(Default)]
 struct Ids(Vec<Str>);
 
@@ -66,8 +66,8 @@ impl Ids {
         self.0.get(place).cloned().unwrap_or_default()
     }
 
-    /// The answer as text, without what may differ: ids, the order of members, and fields that one
-    /// side fills in versions that do not have them.
+    /// The response as text, without the parts that may differ: ids, the order of members, and fields that one side
+    /// fills in versions that lack them.
     fn told(&mut self, answer: &Response, version: i16) -> String {
         let mut answer = answer.clone();
         match &mut answer {
@@ -108,7 +108,7 @@ fn write<T: Request>(stream: &mut TcpStream, request: &T, version: i16) {
     stream.write_all(&[&length, &*frame].concat()).expect("sent");
 }
 
-/// The next frame, if it begins within the time.
+/// The next frame, if it starts to arrive within `patience`.
 fn read(stream: &mut TcpStream, patience: Duration) -> Option<Bytes> {
     stream.set_read_timeout(Some(patience)).expect("a timeout");
     let mut length = [0; 4];
@@ -165,8 +165,8 @@ impl Random {
     }
 }
 
-/// A request that makes some sense most of the time, with its version. It is made twice, with the
-/// `ids` of either side, from the same random numbers.
+/// A mostly valid random request, with its version. It is built twice from the same random numbers, once with each
+/// side's `ids`.
 fn request(random: &mut Random, group: &Str, ids: &Ids, generation: i32) -> (i16, Api) {
     let known = ids.0.len();
     let own = random.below(known + 1);
@@ -280,13 +280,13 @@ fn request(random: &mut Random, group: &Str, ids: &Ids, generation: i32) -> (i16
     }
 }
 
-/// A client's connection, and what it waits for: a connection carries one request at a time.
+/// A client's connection and its request in flight. A connection carries one request at a time.
 struct Client {
     stream: TcpStream,
     asked: Option<(Ticket, Api, i16)>,
 }
 
-/// Plays one history. Returns how many answers were alike.
+/// Plays one history. Returns how many responses matched.
 fn play(oracle: &str, group: &Str, seed: u64) -> usize {
     let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
     let mut cluster = Cluster::with(&[("orders", 3)]);
@@ -319,7 +319,7 @@ fn play(oracle: &str, group: &Str, seed: u64) -> usize {
             let frame = read(&mut client.stream, patience);
             let their = frame.map(|frame| answer(frame, &api, version));
             let (Some(our), Some(their)) = (&our, &their) else {
-                // Kafka never answers whose request was replaced, or who was removed while it waited.
+                // Kafka never responds to a request that was replaced, or whose member was removed while it waited.
                 assert!(their.is_none(), "seed {seed}: {api:?}\nKafka: {their:?}");
                 if our.is_some() {
                     return alike;
@@ -328,7 +328,7 @@ fn play(oracle: &str, group: &Str, seed: u64) -> usize {
                 continue;
             };
             if let Response::JoinGroup(it) = their {
-                // It trips over an instance id with a member id that was just given out.
+                // Kafka fails on a join that combines an instance id with a pending member id.
                 if it.error_code == ErrorCode::UnknownServerError.code() {
                     return alike;
                 }

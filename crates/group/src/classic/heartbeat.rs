@@ -1,4 +1,4 @@
-//! Heartbeat, and what becomes of those who send none.
+//! Heartbeats and session expiry.
 
 use super::{ClassicGroup, Phase, Step};
 use crate::api::Response;
@@ -24,7 +24,7 @@ impl Groups {
         turn.reply(ticket, Response::Heartbeat(answer));
     }
 
-    /// Whether a classic group takes an OffsetCommit. It is a sign of life, too.
+    /// Checks whether a classic group accepts an OffsetCommit. The commit also counts as a heartbeat.
     pub(crate) fn check_classic_commit(
         &mut self,
         turn: &mut Turn<'_>,
@@ -57,8 +57,8 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether offsets may be committed, and by whom: members of this generation while it lasts,
-    /// anybody without a generation while there are no members.
+    /// Checks whether the sender may commit offsets. Members of the current generation may, and so may a client without
+    /// a generation while the group is empty.
     pub(crate) fn check_commit(&self, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
         let generation = request.generation_id_or_member_epoch;
         if generation < 0 && self.is_empty() {
@@ -78,7 +78,7 @@ impl ClassicGroup {
         }
     }
 
-    /// A session may be over, or the time in which a member id had to be used.
+    /// Handles the session timer of a member or of a pending member id.
     pub(super) fn session_due(&mut self, step: &mut Step<'_, '_>, member_id: &Str) {
         let now_ms = step.now.monotonic_ms;
         if let Some((id, &deadline_ms)) = self.pending.get_key_value(member_id) {
@@ -92,7 +92,7 @@ impl ClassicGroup {
         if now_ms < member.deadline_ms {
             return step.remind_of_session(id, member.deadline_ms);
         }
-        // It waits for us; its next session begins with our answer.
+        // The member is waiting for the coordinator's response, which will restart its session.
         if member.is_excused() {
             return;
         }

@@ -1,4 +1,4 @@
-//! JoinGroup: how one becomes, and stays, a member.
+//! JoinGroup: joining and rejoining a classic group.
 
 use super::member::{ClassicMember, kept_protocols};
 use super::{ClassicGroup, Phase, Step};
@@ -13,27 +13,27 @@ use headwater_types::{ErrorCode, Ticket, Uuid};
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// How long a new member's JoinGroup may wait. It cannot send heartbeats before it is answered, so
-/// nothing else tells whether it is still there.
+/// How long a new member's JoinGroup may wait. It cannot send heartbeats before the response, so only this timeout
+/// detects that it has died.
 const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1_000;
 
-/// How many member ids may be given out in a group that nobody has joined with yet.
+/// The maximum number of pending member ids per group: ids that were issued but not yet used to join.
 const PENDING_MAX: usize = 10_000;
 
 /// How many protocols a member may name. Kafka's own clients name one or two.
 const PROTOCOLS_MAX: usize = 1_000;
 
-/// Bytes that a member may say in all of its protocols. The group must fit into a record in the end;
-/// by Kafka's defaults that has 1 MiB.
+/// The size limit of a member's metadata over all its protocols. The whole group must fit into one record, which Kafka
+/// limits to 1 MiB by default.
 const METADATA_BYTES_MAX: usize = 8 << 20;
 
-/// The first version that is asked to come again with the member id that it is given (KIP-394).
+/// The first version in which a new member must rejoin with its assigned member id (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 
-/// The first version that can be told not to assign (KIP-814).
+/// The first version in which the response can make the leader skip the assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
 
-/// What can be said of a JoinGroup by itself.
+/// Validates the parts of a JoinGroup that do not depend on the group's state.
 pub(crate) fn check_join(request: &JoinGroupRequest, settings: &Settings) -> Result<(), ErrorCode> {
     let timeouts = settings.group_min_session_timeout_ms..=settings.group_max_session_timeout_ms;
     if !timeouts.contains(&request.session_timeout_ms) {
@@ -46,7 +46,7 @@ pub(crate) fn check_join(request: &JoinGroupRequest, settings: &Settings) -> Res
 }
 
 impl Groups {
-    /// JoinGroup for a classic group, or for one that will be.
+    /// JoinGroup for an existing or new classic group.
     pub(crate) fn join_classic_group(
         &mut self,
         turn: &mut Turn<'_>,
@@ -64,7 +64,7 @@ impl Groups {
         }
         self.make_classic_if_empty(turn, &group_id);
         if !self.groups.contains_key(&group_id) {
-            // From now on there is such a group, whether or not anybody gets as far as to be in it.
+            // The group exists from now on, even if no member completes its join.
             turn.emit(self, ClassicGroup::new_record(&group_id, turn.now));
         }
         let known = self.classic_step(turn, &group_id, |group, step| {
@@ -123,8 +123,8 @@ impl ClassicGroup {
         Ok(())
     }
 
-    /// New members are taken up to the maximal size. While members gather, only those count that are
-    /// there: who comes last of a group that has become too large must go.
+    /// Whether the group's size limit allows this member. While preparing a rebalance, only members that have rejoined
+    /// count, so an oversized group rejects the last ones to rejoin.
     fn has_room_for(&self, member_id: &str, members_max: usize) -> bool {
         let known = self.members.get(member_id);
         match self.phase {
@@ -138,7 +138,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether the request has a protocol that all members know.
+    /// Whether the request has a protocol that all members support.
     fn supports(&self, request: &JoinGroupRequest) -> bool {
         if self.is_empty() {
             return !request.protocol_type.is_empty() && !request.protocols.is_empty();
@@ -149,7 +149,7 @@ impl ClassicGroup {
             && request.protocols.iter().any(|protocol| known_to_all(&protocol.name))
     }
 
-    /// Somebody comes who has a member id.
+    /// Handles a JoinGroup that has a member id.
     fn join_again(
         &mut self,
         step: &mut Step<'_, '_>,
@@ -159,7 +159,7 @@ impl ClassicGroup {
     ) -> Result<(), ErrorCode> {
         let member_id = &request.member_id;
         if self.pending.contains_key(member_id) {
-            // Ids are given out to dynamic members only.
+            // Only dynamic members get pending ids.
             if request.group_instance_id.is_some() {
                 return Err(ErrorCode::UnknownMemberId);
             }
@@ -183,12 +183,12 @@ impl ClassicGroup {
             self.rebalance_or_go_on(step, Cause::Rejoined);
             return Ok(());
         }
-        // The answer to an earlier JoinGroup was lost: here it is again.
+        // The response to an earlier JoinGroup was lost, so send it again.
         step.reply_join(ticket, self.joined(member_id));
         Ok(())
     }
 
-    /// Takes in a new member, which waits for the generation to begin.
+    /// Adds a new member, which waits for the generation to begin.
     fn add(
         &mut self,
         step: &mut Step<'_, '_>,
@@ -223,7 +223,7 @@ impl ClassicGroup {
         self.rebalance_or_go_on(step, Cause::Joined);
     }
 
-    /// Puts a member in, under all the names by which it is found.
+    /// Inserts a member into the group and all its indexes.
     pub(super) fn insert(&mut self, member_id: Str, member: ClassicMember) {
         for (protocol, _) in &member.protocols {
             *self.supported.entry(protocol.clone()).or_default() += 1;
@@ -236,7 +236,7 @@ impl ClassicGroup {
         self.members.insert(member_id, member);
     }
 
-    /// A member says anew what it knows, and waits for the generation to begin.
+    /// Updates a rejoining member's protocols and timeouts. The member then waits for the generation to begin.
     fn update(
         &mut self,
         step: &mut Step<'_, '_>,
@@ -256,8 +256,8 @@ impl ClassicGroup {
         member.session_timeout_ms = request.session_timeout_ms;
         match member.joining.replace(ticket) {
             None => self.joining += 1,
-            // A repeat, perhaps on the same connection: the first must be answered for the second to
-            // be heard.
+            // This is a retry, perhaps on the same connection. Respond to the earlier request, or it would block the
+            // new response.
             Some(earlier) => {
                 step.reply_join(
                     earlier,
@@ -267,7 +267,8 @@ impl ClassicGroup {
         }
     }
 
-    /// A static member is back under a new id, perhaps before the old one was missed (KIP-345).
+    /// Replaces a static member that rejoins with a new member id, perhaps before its old session has expired
+    /// (KIP-345).
     fn replace_static(
         &mut self,
         step: &mut Step<'_, '_>,
@@ -294,14 +295,15 @@ impl ClassicGroup {
 
         match self.phase {
             Phase::Stable { .. } if self.select_protocol() == self.protocol => {
-                // Nobody else need notice. The log must know the new id before the member does.
+                // No rebalance is needed. The new id must be in the log before the member receives it.
                 step.write = true;
                 let skips = caller.api_version >= SKIP_ASSIGNMENT_FROM;
                 let mut answer = self.joined(&member_id);
                 if skips {
                     answer.skip_assignment = self.is_leader(&member_id);
                 } else {
-                    // It must not take itself for the leader: it would assign, and nobody would ask.
+                    // The member must not think that it is the leader, or it would compute an assignment that no member
+                    // fetches.
                     answer.leader = leader_before.unwrap_or_default();
                     answer.members.clear();
                 }
@@ -318,7 +320,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The answer to a member of this generation. The leader learns who the others are.
+    /// The JoinGroup response for a member of this generation. Only the leader's response lists the members.
     pub(super) fn joined(&self, member_id: &str) -> JoinGroupResponse {
         let protocol = self.protocol.clone().unwrap_or_default();
         let members = if self.is_leader(member_id) {
@@ -347,15 +349,14 @@ impl ClassicGroup {
         self.leader.as_deref() == Some(member_id)
     }
 
-    /// Whose JoinGroup it is that a member waits in; it does not wait any longer.
+    /// Takes the ticket of the member's waiting JoinGroup, if there is one.
     pub(super) fn take_joining(&mut self, member_id: &str) -> Option<Ticket> {
         let ticket = self.members.get_mut(member_id)?.joining.take()?;
         self.joining -= 1;
         Some(ticket)
     }
 
-    /// Takes a member out, with all the names by which it was found. Another one becomes the leader,
-    /// if it was.
+    /// Removes a member from the group and all its indexes. If it was the leader, another member takes over.
     pub(super) fn take_out(&mut self, member_id: &str) -> Option<ClassicMember> {
         let member = self.members.remove(member_id)?;
         for (protocol, _) in &member.protocols {
@@ -373,14 +374,14 @@ impl ClassicGroup {
         Some(member)
     }
 
-    /// Removes a member that did not do what it had to.
+    /// Removes a member that missed a deadline, and reports the removal.
     pub(super) fn expel(&mut self, step: &mut Step<'_, '_>, member_id: &Str, removal: Removal) {
         let (group, member) = (step.id.clone(), member_id.clone());
         step.turn.tell(Event::MemberRemoved { group, member, removal });
         self.remove(step, member_id, ErrorCode::UnknownMemberId);
     }
 
-    /// Removes a member, or an id that was given out. A request that waits under it is told `error`.
+    /// Removes a member or a pending member id. Its waiting requests fail with `error`.
     pub(super) fn remove(&mut self, step: &mut Step<'_, '_>, member_id: &str, error: ErrorCode) {
         self.pending.remove(member_id);
         step.forget_session(member_id);
@@ -406,7 +407,7 @@ fn is_too_large(request: &JoinGroupRequest) -> bool {
     request.protocols.len() > PROTOCOLS_MAX || metadata_bytes > METADATA_BYTES_MAX
 }
 
-/// Version 0 has one timeout for both.
+/// Version 0 has no rebalance timeout, and uses the session timeout instead.
 pub(crate) fn rebalance_timeout_ms(request: &JoinGroupRequest) -> i32 {
     match request.rebalance_timeout_ms {
         -1 => request.session_timeout_ms,
@@ -414,7 +415,7 @@ pub(crate) fn rebalance_timeout_ms(request: &JoinGroupRequest) -> i32 {
     }
 }
 
-/// Kafka's member ids: the client's (or instance's) own words, and a random UUID.
+/// A member id in Kafka's format: the instance id or client id, followed by a random UUID.
 fn new_member_id(instance: Option<&Str>, caller: &Caller) -> Str {
     let Uuid(bytes) = caller.fresh_id;
     let bits = format!("{:032x}", u128::from_be_bytes(bytes));

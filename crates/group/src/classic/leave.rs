@@ -1,4 +1,4 @@
-//! LeaveGroup: members go, or are shown out by an administrator.
+//! LeaveGroup: members leave, or an administrator removes them.
 
 use super::{ClassicGroup, Phase, Step};
 use crate::api::Response;
@@ -9,7 +9,7 @@ use headwater_protocol::messages::leave_group::{
 use headwater_types::{ErrorCode, Ticket};
 
 impl Groups {
-    /// LeaveGroup for a classic group, with the members that go in `members` (as of version 3).
+    /// LeaveGroup for a classic group. The leaving members are in `members`, as in version 3 and later.
     pub(crate) fn leave_classic_group(
         &mut self,
         turn: &mut Turn<'_>,
@@ -54,7 +54,7 @@ impl ClassicGroup {
         leaving: &MemberIdentity,
     ) -> Result<(), ErrorCode> {
         let instance = leaving.group_instance_id.as_deref();
-        // Administrators name static members by their instance alone.
+        // Administrators identify static members by instance id only.
         let member_id = if leaving.member_id.is_empty() {
             let known = instance.and_then(|instance| self.static_members.get(instance));
             known.cloned().ok_or(ErrorCode::UnknownMemberId)?
@@ -69,7 +69,7 @@ impl ClassicGroup {
     }
 }
 
-/// How one of the members fared.
+/// The result for one leaving member.
 fn left(leaving: &MemberIdentity, outcome: Result<(), ErrorCode>) -> MemberResponse {
     MemberResponse {
         member_id: leaving.member_id.clone(),

@@ -8,40 +8,40 @@ use headwater_protocol::messages::sync_group::SyncGroupResponse;
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
 
-/// What is known of a member.
+/// The state of one member.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct ClassicMember {
     /// `group.instance.id` of a static member, which may come back under another member id.
     pub instance_id: Option<Str>,
     pub client_id: Str,
-    /// Where it came from, as Java prints addresses.
+    /// The client's address, as Java prints it.
     pub client_host: Str,
     pub rebalance_timeout_ms: i32,
     pub session_timeout_ms: i32,
-    /// The protocols it knows with what it says in each, the best first.
+    /// The supported protocols with their metadata, in order of preference.
     pub protocols: Vec<(Str, Bytes)>,
-    /// What the leader gave it; opaque.
+    /// The opaque assignment from the leader.
     pub assignment: Bytes,
-    /// Its JoinGroup, while the generation waits for others.
+    /// Its JoinGroup, while that waits for the other members to join.
     pub joining: Option<Ticket>,
-    /// Its SyncGroup, while the leader has not assigned.
+    /// Its SyncGroup, while that waits for the leader's assignment.
     pub syncing: Option<Ticket>,
     /// Whether it has asked for the assignment of this generation.
     pub synced: bool,
-    /// It has not been in a generation yet, so that it cannot send heartbeats.
+    /// Whether the member has not been in a generation yet, and so cannot send heartbeats.
     pub is_new: bool,
-    /// Until when it must be heard of, on the monotonic clock.
+    /// When its session expires, on the monotonic clock.
     pub deadline_ms: u64,
 }
 
 impl ClassicMember {
-    /// What it says in a protocol.
+    /// The member's metadata for a protocol.
     pub fn metadata(&self, protocol: &str) -> Bytes {
         let known = self.protocols.iter().find(|(name, _)| name == protocol);
         known.map(|(_, metadata)| metadata.clone()).unwrap_or_default()
     }
 
-    /// Whether it knows the same protocols and says the same in them.
+    /// Whether `protocols` matches the member's protocols and metadata.
     pub fn says_the_same(&self, protocols: &[JoinGroupRequestProtocol]) -> bool {
         self.protocols.len() == protocols.len()
             && self.protocols.iter().zip(protocols).all(|((name, metadata), protocol)| {
@@ -49,13 +49,13 @@ impl ClassicMember {
             })
     }
 
-    /// Whether it owes no heartbeat, because it waits for an answer of the group. That answer must restart
-    /// its session. Otherwise a static member that died meanwhile would never expire.
+    /// Whether the member is exempt from heartbeats, because it waits for a JoinGroup or SyncGroup response. That
+    /// response must restart its session. Otherwise a static member that died meanwhile would never expire.
     pub fn is_excused(&self) -> bool {
         !self.is_new && (self.joining.is_some() || self.syncing.is_some())
     }
 
-    /// Answers what it waits for with an error, calling it `told_id`.
+    /// Fails the member's waiting requests with `error`. A JoinGroup response carries `told_id` as the member id.
     pub fn abandon(
         &mut self,
         told_id: Str,
@@ -74,7 +74,7 @@ pub(super) fn refused_sync(error: ErrorCode) -> SyncGroupResponse {
     SyncGroupResponse { error_code: error.code(), ..Default::default() }
 }
 
-/// Protocols of a request, for keeps. Of two with one name the first counts.
+/// Copies a request's protocols out of its buffer. If a name repeats, the first one wins.
 pub(super) fn kept_protocols(protocols: &[JoinGroupRequestProtocol]) -> Vec<(Str, Bytes)> {
     let mut known: Vec<(Str, Bytes)> = Vec::with_capacity(protocols.len());
     for protocol in protocols {

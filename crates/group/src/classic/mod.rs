@@ -1,13 +1,12 @@
 //! Classic groups: members elect a leader, and the leader assigns.
 //!
-//! A generation begins in [`rebalance`](self::rebalance): members join, wait for one another, and get
-//! a common protocol and a leader. The leader's SyncGroup brings the assignment; that is the moment
-//! when the group is written to the log. Everything else (who waits, who was heard of when) lives in
-//! memory only, and a new coordinator does without: members whose generation it does not know are
-//! told so and join again.
+//! A generation begins in [`rebalance`](self::rebalance): members join, wait for one another, and get a common protocol
+//! and a leader. The group is written to the log when the leader's SyncGroup brings the assignment. Everything else,
+//! such as waiting requests and heartbeat times, is only in memory. A new coordinator does not need it: members whose
+//! generation it does not know get an error and rejoin.
 //!
-//! What is written is kept beside what is live. So a write that fails ends like a change of
-//! coordinators: the group goes back to what the log holds ([`ClassicGroup::restored`]).
+//! The group keeps its last written state beside its live state. So a failed write acts like a coordinator failover:
+//! the group returns to the state in the log ([`ClassicGroup::restored`]).
 
 mod heartbeat;
 mod join;
@@ -36,63 +35,63 @@ pub(crate) const CONSUMER_PROTOCOL_TYPE: &str = "consumer";
 /// A group of the classic protocol. The default is one that never had members.
 #[derive(Debug, Default)]
 pub(crate) struct ClassicGroup {
-    /// What the log holds of the group; `None` where it holds nothing.
+    /// The group's latest record in the log, if there is one.
     pub written: Option<GroupMetadataValue>,
     phase: Phase,
-    /// When the phase began, in ms of the wall clock; `None` where an old record does not tell.
+    /// When the phase began, in wall-clock ms. `None` if an old record lacks the time.
     since_ms: Option<i64>,
     generation: i32,
-    /// The highest generation that was ever begun here. It is ahead of this one where a failed write
-    /// has taken the newest back: its members may still speak, so its number is not used again.
+    /// The highest generation that this coordinator has begun. It exceeds `generation` after a failed write rolled one
+    /// back. That number is not reused, because members may still send it.
     generation_begun: i32,
-    /// What the members use the group for; `None` where only offsets were committed so far.
+    /// The members' protocol type. `None` if the group has only been used to commit offsets.
     protocol_type: Option<Str>,
-    /// The protocol of this generation: one that all members know.
+    /// The protocol of this generation, which all members support.
     protocol: Option<Str>,
     leader: Option<Str>,
     members: BTreeMap<Str, ClassicMember>,
     /// Member ids by `group.instance.id`.
     static_members: BTreeMap<Str, Str>,
-    /// The newer ids of static members that a failed write has taken back. Their clients may still use them.
+    /// The newer ids of static members that a failed write has rolled back. Their clients may still use them.
     unwritten_ids: BTreeMap<Str, Str>,
-    /// Member ids that were given out and not used yet, with the time until which they may be.
+    /// Member ids that were issued but not yet used to join, each with its expiry time.
     pending: BTreeMap<Str, u64>,
-    /// How many members know each protocol.
+    /// How many members support each protocol.
     supported: BTreeMap<Str, usize>,
     /// How many members wait in JoinGroup.
     joining: usize,
-    /// The topics that members read; `None` where that cannot be told.
+    /// The subscribed topics, or `None` if they are unknown.
     topics: Option<BTreeSet<Str>>,
 }
 
-/// Where a group stands between two generations.
+/// The group's state in the rebalance protocol.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Phase {
     /// No members.
     #[default]
     Empty,
-    /// Members join, until `deadline_ms` at most.
+    /// The group waits for members to join, until `deadline_ms` at the latest.
     PreparingRebalance {
         deadline_ms: u64,
-        /// The group had no members before: it waits for more even when all known ones are there.
+        /// Set if the group was empty before. It then waits for more members even after all known ones have joined.
         initial: Option<InitialDelay>,
     },
-    /// The leader is to assign; who has not synced by `sync_deadline_ms` is out.
+    /// The group waits for the leader's assignment. Members that have not synced by `sync_deadline_ms` are removed.
     CompletingRebalance { sync_deadline_ms: u64 },
-    /// Members have their assignments. After loading nobody is expected to sync.
+    /// Members have their assignments. A group that was loaded from the log has no sync deadline.
     Stable { sync_deadline_ms: Option<u64> },
 }
 
-/// How a new group gives its members time to gather (KIP-134).
+/// The initial rebalance delay, which gives a new group's members time to join (KIP-134).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct InitialDelay {
-    /// By how much the delay may still be drawn out, in ms.
+    /// How much longer the delay may be extended, in ms.
     remaining_ms: i64,
-    /// Somebody has come since the last time it was.
+    /// Whether a member has joined since the delay was started or last extended.
     somebody_came: bool,
 }
 
-/// What a classic group has at hand in one step.
+/// The context of one step of a classic group.
 struct Step<'a, 't> {
     id: &'a Str,
     now: Now,
@@ -129,15 +128,16 @@ impl Step<'_, '_> {
         self.timers.remind(timer, deadline_ms);
     }
 
-    /// Its timer would keep the names of a member that has gone for as long as its session could last.
+    /// Cancels a removed member's session timer, which would otherwise keep its ids in memory until the session
+    /// timeout.
     fn forget_session(&mut self, member: &str) {
         self.timers.cancel(&Timer::Session { group: self.id.clone(), member: member.into() });
     }
 }
 
 impl Groups {
-    /// Lets a classic group act, and writes it to the log if it wants to be. `None` where there is no
-    /// such group.
+    /// Runs `act` on a classic group, and writes the group to the log if `act` requests that. Returns `None` if there
+    /// is no such group.
     fn classic_step<T>(
         &mut self,
         turn: &mut Turn<'_>,
@@ -158,22 +158,22 @@ impl Groups {
         Some(outcome)
     }
 
-    /// Has all members of a classic group join again.
+    /// Makes all members of a classic group rejoin.
     pub(crate) fn rebalance_classic_group(&mut self, turn: &mut Turn<'_>, group_id: &str) {
         self.classic_step(turn, group_id, |group, step| group.prepare(step, Cause::Migrated));
     }
 
-    /// A classic group may have waited for its members long enough.
+    /// Handles a classic group's join timer.
     pub(crate) fn classic_join_due(&mut self, turn: &mut Turn<'_>, group_id: &str) {
         self.classic_step(turn, group_id, ClassicGroup::join_due);
     }
 
-    /// Members of a classic group may have had long enough to sync.
+    /// Handles a classic group's sync timer.
     pub(crate) fn classic_sync_due(&mut self, turn: &mut Turn<'_>, group_id: &str) {
         self.classic_step(turn, group_id, ClassicGroup::sync_due);
     }
 
-    /// A member of a classic group may have been silent for too long.
+    /// Handles the session timer of a classic group's member.
     pub(crate) fn classic_session_due(
         &mut self,
         turn: &mut Turn<'_>,
@@ -190,7 +190,7 @@ impl ClassicGroup {
         matches!(self.phase, Phase::Empty)
     }
 
-    /// Whether nothing would be lost if the group were forgotten.
+    /// Whether the group has no state, and can be dropped from memory.
     pub fn is_vacant(&self) -> bool {
         self.is_empty() && self.written.is_none() && self.pending.is_empty()
     }
@@ -210,7 +210,7 @@ impl ClassicGroup {
         matches!(self.phase, Phase::Stable { .. })
     }
 
-    /// What the members use the group for.
+    /// The members' protocol type.
     pub fn protocol_type(&self) -> Option<&Str> {
         self.protocol_type.as_ref()
     }
@@ -225,7 +225,7 @@ impl ClassicGroup {
         &self.members
     }
 
-    /// The ids of members, and those that were given out and not used yet.
+    /// The ids of all members, including pending ids that have not joined yet.
     pub fn given_ids(&self) -> impl Iterator<Item = &Str> {
         self.members.keys().chain(self.pending.keys())
     }
@@ -240,7 +240,7 @@ impl ClassicGroup {
         self.protocol_type.as_deref() == Some(CONSUMER_PROTOCOL_TYPE)
     }
 
-    /// Whether members read a topic. Of consumers whose subscriptions cannot be told, it is assumed.
+    /// Whether the group subscribes to a topic. Assumed true for consumers whose subscriptions are unknown.
     pub fn reads(&self, topic: &str) -> bool {
         match &self.topics {
             Some(topics) => topics.contains(topic),
@@ -248,8 +248,8 @@ impl ClassicGroup {
         }
     }
 
-    /// From when on the retention of a committed offset counts, given when it was committed (both in
-    /// ms of the wall clock); `None` while offsets do not grow old (KIP-211).
+    /// When the retention period starts for an offset committed at `committed_ms` (both in wall-clock ms). `None` while
+    /// the group's offsets do not expire (KIP-211).
     pub fn offsets_age_from(&self, committed_ms: i64) -> Option<i64> {
         match (&self.protocol_type, self.phase) {
             (None, _) => Some(committed_ms),
@@ -261,12 +261,12 @@ impl ClassicGroup {
         }
     }
 
-    /// Whether a member is who it says, given its `group.instance.id`.
+    /// Checks that the member exists, and that its id matches its `group.instance.id`.
     pub fn check_member(&self, member_id: &str, instance: Option<&str>) -> Result<(), ErrorCode> {
         if let Some(instance) = instance {
             match self.static_members.get(instance) {
                 None => return Err(ErrorCode::UnknownMemberId),
-                // No other process has replaced it, and clients take a fencing as fatal.
+                // Do not fence the member: no other process has replaced it, and clients treat fencing as fatal.
                 Some(_) if self.unwritten_ids.get(instance).is_some_and(|id| id == member_id) => {
                     return Err(ErrorCode::UnknownMemberId);
                 }
@@ -277,7 +277,7 @@ impl ClassicGroup {
         if self.members.contains_key(member_id) { Ok(()) } else { Err(ErrorCode::UnknownMemberId) }
     }
 
-    /// Everybody who waits for an answer, with one that says `error`.
+    /// Fails all waiting requests with `error`, and returns their responses.
     pub fn abandon(&mut self, error: ErrorCode) -> Vec<(Ticket, Response)> {
         self.joining = 0;
         self.members.values_mut().flat_map(|member| member.abandon(Str::new(), error)).collect()
@@ -288,7 +288,7 @@ impl ClassicGroup {
         self.since_ms = Some(now.wall_ms);
     }
 
-    /// The longest time that a member wants to have for a rebalance.
+    /// The largest rebalance timeout of any member.
     fn rebalance_timeout_ms(&self) -> i64 {
         self.members
             .values()
@@ -297,7 +297,7 @@ impl ClassicGroup {
             .unwrap_or(0)
     }
 
-    /// A sign of life: the member's session begins anew.
+    /// Restarts the member's session timeout.
     fn touch(&mut self, step: &mut Step<'_, '_>, member_id: &str) {
         let Some((id, _)) = self.members.get_key_value(member_id) else { return };
         let id = id.clone();

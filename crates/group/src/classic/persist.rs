@@ -1,4 +1,4 @@
-//! A classic group as its record has it, and back.
+//! Converts a classic group to and from its log record.
 
 use super::{ClassicGroup, ClassicMember, Phase};
 use crate::record::Record;
@@ -12,14 +12,14 @@ use headwater_types::Now;
 use std::collections::BTreeSet;
 
 impl ClassicGroup {
-    /// The record of a group that nobody has been in yet.
+    /// The record of a new group without members.
     pub fn new_record(group_id: &Str, now: Now) -> Record {
         let value =
             GroupMetadataValue { current_state_timestamp: now.wall_ms, ..Default::default() };
         Record::GroupMetadata(GroupMetadataKey { group: group_id.clone() }, Some(value))
     }
 
-    /// The record of the group as it is now. Written when nobody waits: at the end of a rebalance.
+    /// The record of the group's current state. It is written at the end of a rebalance, when no request is waiting.
     pub fn to_record(&self, group_id: &Str) -> Record {
         let protocol = self.protocol.clone();
         let members = self.members.iter().map(|(id, member)| MemberMetadata {
@@ -45,8 +45,8 @@ impl ClassicGroup {
         Record::GroupMetadata(GroupMetadataKey { group: group_id.clone() }, Some(value))
     }
 
-    /// The group as the log has it. It remembers only the used generations, and the newest ids of its
-    /// static members. Sessions begin at `now`; the caller sets their timers.
+    /// Rebuilds the group from its last written record. Only the highest generation used and the newest ids of static
+    /// members carry over. Sessions begin at `now`; the caller sets their timers.
     pub fn restored(&mut self, now: Now) -> Self {
         let mut group = Self {
             written: self.written.take(),
@@ -79,7 +79,7 @@ impl ClassicGroup {
                 deadline_ms: now.deadline_after(member.session_timeout.into()),
                 ..Default::default()
             };
-            // A record may name somebody twice only if it is damaged.
+            // Guard against a damaged record that lists a member twice.
             group.take_out(&member.member_id);
             group.insert(member.member_id, live);
         }
@@ -95,7 +95,7 @@ impl ClassicGroup {
         group
     }
 
-    /// The topics that the members read, if they are consumers and say so legibly.
+    /// The subscribed topics, if the members are consumers and their subscriptions can be decoded.
     pub(super) fn read_subscriptions(&self) -> Option<BTreeSet<Str>> {
         if !self.is_of_consumers() {
             return None;
@@ -110,8 +110,7 @@ impl ClassicGroup {
     }
 }
 
-/// The topics that a consumer names. All versions of its metadata begin like version 0, also those
-/// that are yet to come.
+/// The topics in a consumer's subscription. All versions of it, including future ones, begin like version 0.
 fn subscribed_topics(metadata: Bytes) -> Result<Vec<Str>, DecodeError> {
     let mut metadata = Reader::new(metadata);
     metadata.i16()?;

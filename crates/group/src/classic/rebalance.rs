@@ -1,4 +1,4 @@
-//! From one generation to the next: who is there, what all of them speak, who leads.
+//! Rebalances: choosing the next generation's members, protocol and leader.
 
 use super::member::refused_sync;
 use super::{ClassicGroup, InitialDelay, Phase, Step};
@@ -8,11 +8,12 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Now};
 use std::collections::BTreeMap;
 
-/// A failed write at the end of a resumed rebalance resumes it again. This keeps that from spinning.
+/// If the write at the end of a resumed rebalance fails, the rebalance resumes again. This minimum duration prevents a
+/// busy loop.
 const RESUMED_REBALANCE_MIN_MS: i64 = 100;
 
 impl ClassicGroup {
-    /// Something has changed: begins a rebalance, or goes on with the one that there is.
+    /// Starts a rebalance after a change, or advances the one in progress.
     pub(super) fn rebalance_or_go_on(&mut self, step: &mut Step<'_, '_>, cause: Cause) {
         match self.phase {
             Phase::PreparingRebalance { .. } => self.begin_generation_if_all_are_there(step),
@@ -24,7 +25,7 @@ impl ClassicGroup {
 
     /// Begins a rebalance: members learn of it from their heartbeats, and join again.
     pub(super) fn prepare(&mut self, step: &mut Step<'_, '_>, cause: Cause) {
-        // Where everybody is there, or nobody is left, no one must join again.
+        // Report the rebalance only if some member still has to rejoin.
         if self.joining < self.members.len() {
             let (group, generation) = (step.id.clone(), self.generation);
             step.turn.tell(Event::RebalanceBegun { group, generation, cause });
@@ -46,7 +47,8 @@ impl ClassicGroup {
         self.begin_generation_if_all_are_there(step);
     }
 
-    /// Lets the members of a loaded group join again, if it has too many by now or no leader has assigned yet. Returns their deadline.
+    /// Starts a rebalance of a loaded group if it exceeds the size limit, or if no leader has assigned yet. Returns the
+    /// join deadline.
     pub fn rebalance_after_load(&mut self, members_max: usize, now: Now) -> Option<u64> {
         // A downgrade writes no leader, and the partitions of the members that left have no owner.
         let is_downgraded = !self.members.is_empty()
@@ -60,7 +62,8 @@ impl ClassicGroup {
         Some(deadline_ms)
     }
 
-    /// The leader will not assign any more. Who waited for that was excused from heartbeats until now.
+    /// Fails the SyncGroup requests that wait for an assignment. Restarts those members' sessions, because they were
+    /// exempt from heartbeats while waiting.
     fn end_waiting_for_assignment(&mut self, step: &mut Step<'_, '_>) {
         let ids: Vec<Str> = self.members.keys().cloned().collect();
         for member_id in ids {
@@ -82,7 +85,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The time to join may be over.
+    /// Handles the join timer.
     pub(super) fn join_due(&mut self, step: &mut Step<'_, '_>) {
         let Phase::PreparingRebalance { deadline_ms, initial } = self.phase else { return };
         if step.now.monotonic_ms < deadline_ms {
@@ -102,7 +105,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Ends the joining, with those who are there. Static members stay without joining again.
+    /// Completes the join phase with the members that have joined. Static members stay even if they have not rejoined.
     fn begin_generation(&mut self, step: &mut Step<'_, '_>) {
         let gone: Vec<Str> = self
             .members
@@ -114,7 +117,7 @@ impl ClassicGroup {
             self.expel(step, &member_id, Removal::Late);
         }
         if !self.members.is_empty() && !self.elect_leader_among_the_joined() {
-            // Static members alone, and all silent: until their sessions end or somebody comes.
+            // Only static members remain, and none has rejoined. Wait until their sessions expire or a member joins.
             let deadline_ms = step.now.deadline_after(self.rebalance_timeout_ms().max(1));
             if let Phase::PreparingRebalance { deadline_ms: until_ms, .. } = &mut self.phase {
                 *until_ms = deadline_ms;
@@ -147,7 +150,7 @@ impl ClassicGroup {
         }
     }
 
-    /// Sees to it that the leader is one who has joined. False where nobody has.
+    /// Ensures that the leader is a member that has joined. Returns `false` if none has.
     fn elect_leader_among_the_joined(&mut self) -> bool {
         let has_joined = |id: &Str| self.members.get(id).is_some_and(|one| one.joining.is_some());
         if self.leader.as_ref().is_some_and(has_joined) {
@@ -163,7 +166,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The protocol that most members like best among those that all know.
+    /// The protocol that most members prefer, among those that all support.
     pub(super) fn select_protocol(&self) -> Option<Str> {
         let known_to_all =
             |name: &Str| self.supported.get(name).copied() == Some(self.members.len());

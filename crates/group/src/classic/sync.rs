@@ -1,4 +1,4 @@
-//! SyncGroup: the leader brings the assignment, everybody gets a part of it.
+//! SyncGroup: the leader submits the assignment, and each member gets its part.
 
 use super::member::refused_sync;
 use super::{ClassicGroup, Phase, Step};
@@ -76,7 +76,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The leader has assigned. Members that it left out get nothing; those that it made up, too.
+    /// Applies the leader's assignment. Omitted members get an empty assignment, and unknown member ids are ignored.
     fn assign(
         &mut self,
         step: &mut Step<'_, '_>,
@@ -110,7 +110,7 @@ impl ClassicGroup {
         }
     }
 
-    /// The time to sync may be over: who has not is out.
+    /// Handles the sync timer: after the deadline, removes the members that have not synced.
     pub(super) fn sync_due(&mut self, step: &mut Step<'_, '_>) {
         let deadline_ms = match self.phase {
             Phase::CompletingRebalance { sync_deadline_ms } => sync_deadline_ms,
@@ -139,7 +139,7 @@ impl ClassicGroup {
     }
 }
 
-/// Old versions do not tell: only what is told can differ.
+/// Old request versions omit the field, and an absent value never counts as a mismatch.
 fn differs(told: Option<&Str>, known: Option<&Str>) -> bool {
     matches!((told, known), (Some(told), Some(known)) if told != known)
 }

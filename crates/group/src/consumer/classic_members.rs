@@ -1,9 +1,8 @@
 //! Members of a consumer group that speak the classic protocol (KIP-848, "Online migration").
 //!
-//! They join, sync and send heartbeats as ever, and are led towards the group's target like everybody
-//! else: a JoinGroup is a heartbeat that tells everything, a generation is the member's own epoch, and
-//! REBALANCE_IN_PROGRESS sends it to join again when there is a step to take. Nobody waits for the
-//! others, so each request is answered at once.
+//! They join, sync and send heartbeats as usual, and reconcile toward the target assignment like all other members. A
+//! JoinGroup acts as a full heartbeat, the generation is the member epoch, and REBALANCE_IN_PROGRESS makes the member
+//! rejoin for its next step. Members do not wait for each other, so each request gets an immediate response.
 
 use super::heartbeat::same_subscription;
 use super::member_key;
@@ -31,7 +30,7 @@ use headwater_protocol::wire::{DecodeError, EncodeError, Reader, Str, Writer};
 use headwater_types::{ErrorCode, PartitionIndex, Ticket, TopicPartition};
 use std::collections::BTreeSet;
 
-/// From this version of JoinGroup on, a member without an id must come again with one (KIP-394).
+/// From this version of JoinGroup on, a member without an id must rejoin with its assigned id (KIP-394).
 const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 
 impl Groups {
@@ -53,7 +52,7 @@ impl Groups {
             return turn.reply(ticket, Response::JoinGroup(refused_join(told, error)));
         }
         let group_id = request.group_id.clone();
-        // It took the place of the last static member that did not speak the classic protocol.
+        // The member may have replaced a static member that was the last one using the consumer protocol.
         if self.becomes_classic(turn, &group_id, &BTreeSet::new()) {
             self.downgrade(turn, &group_id, &BTreeSet::new());
             request.member_id = member_id;
@@ -137,8 +136,9 @@ impl Groups {
 
     /// Checks the id of a new member without a `group.instance.id`.
     ///
-    /// A removed member must learn that it has lost its partitions. Otherwise it would revoke them in order, and commit old
-    /// offsets over those of their new owners. Some clients still claim partitions with their next id, so that id is accepted.
+    /// A removed member must learn that it has lost its partitions. Otherwise it would revoke them gracefully, and
+    /// commit old offsets over those of their new owners. Some clients still claim partitions with their next id, so
+    /// that id is accepted.
     fn admit_dynamic(
         &mut self,
         caller: &Caller,
@@ -259,7 +259,7 @@ impl Groups {
         Ok(())
     }
 
-    /// The member is told to join again, and has its rebalance timeout for that.
+    /// Starts the rebalance timeout within which the member must rejoin.
     fn expect_to_join(&mut self, turn: &Turn<'_>, group_id: &Str, member_id: &Str) {
         let member = self.consumer(group_id).and_then(|group| group.member(member_id)?.metadata());
         let Some(timeout_ms) = member.map(|member| member.rebalance_timeout_ms) else { return };
@@ -294,7 +294,7 @@ impl Groups {
 }
 
 impl ConsumerGroup {
-    /// Whether all classic members know one of the protocols that a new one names.
+    /// Whether the request has a protocol that all classic members support.
     fn supports(&self, request: &JoinGroupRequest) -> bool {
         let known_to_all = |name: &Str| {
             let mut classic = self.members().filter_map(|(_, member, _)| member.classic());
@@ -322,7 +322,7 @@ impl ConsumerGroup {
         Ok((id, member, classic))
     }
 
-    /// The member that shall leave. Administrators name static members by their instance alone.
+    /// Finds the member to remove. Administrators identify static members by instance id only.
     fn leaving_member(&self, leaving: &MemberIdentity) -> Result<Str, ErrorCode> {
         let (id, _) = match &leaving.group_instance_id {
             None => self.member_entry(&leaving.member_id),
@@ -335,14 +335,14 @@ impl ConsumerGroup {
         Ok(id.clone())
     }
 
-    /// Whether nobody has any longer what the member shall have.
+    /// Whether other members have released all partitions in this member's target assignment.
     fn has_all_released(&self, member: &Member) -> bool {
         let assigned = &member.current().assigned;
         member.target().iter().all(|it| assigned.contains_key(it) || self.is_free(it))
     }
 }
 
-/// What the member is known by after this request.
+/// The member's metadata after this request.
 fn told(
     before: Option<&ConsumerGroupMemberMetadataValue>,
     caller: &Caller,
@@ -375,21 +375,21 @@ fn told(
     }
 }
 
-/// The protocol that a classic member is told the group uses: the one it likes best. Kafka's clients
-/// subscribe alike in all of them, and the coordinator assigns.
+/// The protocol that a classic member sees as the group's: its own first choice. Any protocol works, because Kafka's
+/// clients send the same subscription in all of them, and the coordinator assigns.
 pub(super) fn first_protocol(member: &Member) -> Option<&ClassicProtocol> {
     member.classic()?.supported_protocols.first()
 }
 
-/// Reads what consumers tell each other, and the version that they wrote it in. Of a version that is
-/// yet to come, what is known of it is read.
+/// Decodes a consumer protocol message, and returns it with its version. A future version is decoded as the latest
+/// known one.
 pub(super) fn read<T: Message>(bytes: Bytes) -> Result<(T, i16), DecodeError> {
     let mut reader = Reader::new(bytes);
     let version = reader.i16()?.min(*T::VERSIONS.end());
     Ok((T::decode(&mut reader, version)?, version))
 }
 
-/// What a member that joins says that it has. Topics that are gone are left out.
+/// The partitions that a joining member reports as owned, without those of deleted topics.
 pub(super) fn owned_partitions(
     subscription: &ConsumerProtocolSubscription,
     world: &(impl World + ?Sized),
@@ -403,7 +403,7 @@ pub(super) fn owned_partitions(
     topics.flat_map(partitions).collect()
 }
 
-/// What a member has, in the words of the classic protocol.
+/// A member's current assignment, encoded for the classic protocol.
 fn assignment_of(
     member: &Member,
     protocol: &ClassicProtocol,
@@ -413,7 +413,7 @@ fn assignment_of(
     write_assignment(member.current().assigned.keys(), version, world)
 }
 
-/// Partitions as the leader of a classic group would assign them.
+/// Encodes partitions as the leader of a classic group would.
 pub(super) fn write_assignment<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
     version: i16,

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: what consumer groups are like.
+//! The ConsumerGroupDescribe API.
 
 use super::ConsumerGroup;
 use super::state::{Member, by_topic};

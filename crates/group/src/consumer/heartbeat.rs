@@ -1,6 +1,6 @@
-//! ConsumerGroupHeartbeat: a member joins, tells what it wants and has, and learns what it shall have.
+//! ConsumerGroupHeartbeat: a member joins, reports its subscription and owned partitions, and receives its assignment.
 //!
-//! A request is looked at as a whole before anything changes: who is refused leaves no trace.
+//! The whole request is validated before anything changes, so a rejected request has no effect.
 
 use super::member_key;
 use super::pattern::{InvalidPattern, TopicPattern};
@@ -27,14 +27,14 @@ const JOINS: i32 = 0;
 /// `MemberEpoch` of a member that leaves.
 const LEAVES: i32 = -1;
 
-/// `MemberEpoch` of a static member that leaves and will be back; also the epoch that it has then.
+/// `MemberEpoch` of a static member that leaves temporarily. The member keeps this epoch while it is away.
 pub(super) const WILL_BE_BACK: i32 = -2;
 
-/// How many different expressions the members of a group may subscribe by: all are held against all
-/// topics while the other groups of the partition wait.
+/// The maximum number of distinct regular expressions per group. Each is matched against all topics while the
+/// partition's other groups wait.
 const EXPRESSIONS_MAX: usize = 100;
 
-/// Why a heartbeat changes nothing.
+/// Why a heartbeat is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(super) enum Refusal {
     #[error("group.coordinator.rebalance.protocols has no `consumer`")]
@@ -109,7 +109,7 @@ impl Groups {
         turn.reply(ticket, Response::ConsumerGroupHeartbeat(response));
     }
 
-    /// A member joins, or is still there.
+    /// Handles the heartbeat of a joining or existing member.
     fn stay(
         &mut self,
         turn: &mut Turn<'_>,
@@ -145,7 +145,7 @@ impl Groups {
         let heard_until_ms = turn.now.deadline_after(session_ms.into());
         self.set_deadlines(&group_id, &member_id, |it| it.session_ms = Some(heard_until_ms));
 
-        // Who tells everything may have missed the last answer.
+        // A member that sends a full request may have missed the last response.
         let tells_all = request.rebalance_timeout_ms != -1
             && (request.subscribed_topic_names.is_some()
                 || request.subscribed_topic_regex.is_some())
@@ -163,8 +163,8 @@ impl Groups {
         })
     }
 
-    /// In how many milliseconds a member shall report again: sooner if it waits for a target that is
-    /// only held back, see [`Groups::assign`].
+    /// The time until the member's next heartbeat, in ms. It is shorter while a new target assignment is being delayed;
+    /// see [`Groups::assign`].
     fn next_heartbeat_ms(&self, turn: &Turn<'_>, group_id: &str) -> i32 {
         let own = turn.world.group_settings(group_id).consumer_heartbeat_interval_ms;
         let interval_ms = own.unwrap_or(turn.world.settings().group_consumer_heartbeat_interval_ms);
@@ -176,8 +176,7 @@ impl Groups {
         i32::try_from(due_ms).unwrap_or(i32::MAX).min(interval_ms)
     }
 
-    /// An expression that nobody in the group subscribes by yet must be one, and there must be room
-    /// for it.
+    /// Checks that a regular expression that is new to the group is valid, and within the group's limit.
     fn check_pattern(&self, request: &ConsumerGroupHeartbeatRequest) -> Result<(), Refusal> {
         let expression = request.subscribed_topic_regex.as_deref().unwrap_or_default();
         let group = self.consumer(&request.group_id);
@@ -191,7 +190,7 @@ impl Groups {
         Ok(())
     }
 
-    /// Sees to it that there is a consumer group with room for the member.
+    /// Checks that the group can accept the member, and upgrades a classic group if needed.
     fn open_group(
         &mut self,
         turn: &mut Turn<'_>,
@@ -215,8 +214,8 @@ impl Groups {
         }
     }
 
-    /// Finds out whether the sender is who it says. A static member that is back takes the place of
-    /// its former self.
+    /// Validates the sender's member id, instance id and epoch. A returning static member replaces its previous
+    /// incarnation.
     fn admit(
         &mut self,
         turn: &mut Turn<'_>,
@@ -243,7 +242,7 @@ impl Groups {
             return Ok(());
         }
         if former_id == member_id {
-            // Also when it joins again: it may not have had the answer to the first time.
+            // This also covers a repeated join, because the member may have missed the first response.
             return check_epoch(former, request.member_epoch, owned);
         }
         let (member, instance) = (member_id.clone(), instance_id.clone());
@@ -254,7 +253,7 @@ impl Groups {
         })
     }
 
-    /// A member leaves, for good or for a while.
+    /// Handles a member that leaves permanently or temporarily.
     fn leave(
         &mut self,
         turn: &mut Turn<'_>,
@@ -288,7 +287,7 @@ impl Groups {
         })
     }
 
-    /// What a member told of itself last.
+    /// The metadata that a member last sent.
     fn member_metadata(
         &self,
         group_id: &str,
@@ -298,7 +297,7 @@ impl Groups {
     }
 }
 
-/// What can be said of a request by itself.
+/// Validates the parts of a request that do not depend on the group's state.
 fn check(
     request: &ConsumerGroupHeartbeatRequest,
     version: i16,
@@ -309,7 +308,7 @@ fn check(
     }
     let blank = |text: &str| text.trim().is_empty();
     let epoch = request.member_epoch;
-    // Since version 1 members name themselves (KIP-1082).
+    // Since version 1, members generate their own ids (KIP-1082).
     let named = version >= 1 || epoch > JOINS || epoch == LEAVES;
     let subscribes =
         request.subscribed_topic_names.is_some() || request.subscribed_topic_regex.is_some();
@@ -344,10 +343,10 @@ fn check(
     Err(Refusal::Invalid(wrong))
 }
 
-/// Fences a member that is not where the coordinator thinks it is.
+/// Fences a member whose epoch differs from the one that the coordinator expects.
 ///
-/// The epoch before is as good as the newest, if the member has nothing that it should not have: the
-/// answer that told the newest may have been lost.
+/// The previous epoch is accepted too if the member owns only partitions that are assigned to it, because the response
+/// with the new epoch may have been lost.
 fn check_epoch(
     member: &Member,
     named: i32,
@@ -367,7 +366,7 @@ fn check_epoch(
     Ok(())
 }
 
-/// What the member is known by after this request: what it leaves out stays as it was.
+/// The member's metadata after this request. Omitted fields keep their values.
 fn told(
     before: Option<&ConsumerGroupMemberMetadataValue>,
     caller: &Caller,
@@ -413,7 +412,7 @@ fn partitions_of(topics: &[TopicPartitions]) -> BTreeSet<TopicPartition> {
     topics.iter().flat_map(partitions).collect()
 }
 
-/// What a member has, as it is told.
+/// A member's current assignment, in the format of the response.
 fn assignment_of(current: &CurrentAssignment) -> Assignment {
     let topic =
         |(topic_id, partitions)| TopicPartitions { topic_id, partitions, ..Default::default() };

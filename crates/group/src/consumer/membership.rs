@@ -1,4 +1,4 @@
-//! Members that go, are replaced, or have not been heard of for too long.
+//! Members that leave, are replaced, or time out.
 
 use super::heartbeat::WILL_BE_BACK;
 use super::reconcile::{CurrentAssignment, MemberState, Owned};
@@ -14,7 +14,7 @@ use headwater_types::Now;
 use std::collections::BTreeSet;
 
 impl Groups {
-    /// Takes members out of a group; the others share what they had.
+    /// Removes members from a group, and reassigns their partitions.
     pub(super) fn remove_members(
         &mut self,
         turn: &mut Turn<'_>,
@@ -58,7 +58,7 @@ impl Groups {
         }
     }
 
-    /// A static member is back, perhaps under another id: it has what it had.
+    /// Restores the assignment of a returning static member, which may have a new member id.
     pub(super) fn replace_member(
         &mut self,
         turn: &mut Turn<'_>,
@@ -81,7 +81,7 @@ impl Groups {
         turn.emit(self, Record::ConsumerGroupCurrentMemberAssignment(key(), current));
     }
 
-    /// A static member leaves and will be back: nobody else gets what it has, until its session ends.
+    /// Handles a static member that leaves temporarily. Its partitions stay reserved until its session expires.
     pub(super) fn leave_for_a_while(
         &mut self,
         turn: &mut Turn<'_>,
@@ -103,7 +103,7 @@ impl Groups {
         turn.emit(self, Record::ConsumerGroupCurrentMemberAssignment(key, value));
     }
 
-    /// Changes until when a member must show itself.
+    /// Updates a member's deadlines and the group's timer.
     pub(super) fn set_deadlines(
         &mut self,
         group_id: &Str,
@@ -120,8 +120,7 @@ impl Groups {
         }
     }
 
-    /// Some member of the group may have been silent for too long, or the group may have another
-    /// target now.
+    /// Handles the group's timer: removes members that missed a deadline, and computes a delayed target assignment.
     pub(crate) fn consumer_timer(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.consumer(group_id) else { return };
         let now_ms = turn.now.monotonic_ms;
@@ -141,7 +140,7 @@ impl Groups {
         let are_all = late.peek().is_none();
         drop(late);
         self.take_out_members(turn, group_id, &gone);
-        // Those who are to go next shall get nothing more.
+        // Assign only after all expired members are removed, so that none of them gets partitions.
         if are_all {
             self.assign(turn, group_id);
         }
@@ -182,7 +181,7 @@ impl Groups {
     }
 }
 
-/// What removes a member from the log, in Kafka's order.
+/// The tombstones for a member, in Kafka's order.
 fn member_tombstones(group_id: &Str, member_id: &Str) -> [Record; 3] {
     let key = || member_key(group_id, member_id);
     [
@@ -193,7 +192,7 @@ fn member_tombstones(group_id: &Str, member_id: &Str) -> [Record; 3] {
 }
 
 impl ConsumerGroup {
-    /// What removes the group from the log, in Kafka's order.
+    /// The tombstones for the group, in Kafka's order.
     pub(crate) fn tombstones(&self, group_id: &Str) -> Vec<Record> {
         let keys = || self.members_ids().map(|id| member_key(group_id, id));
         let currents = keys().map(|key| Record::ConsumerGroupCurrentMemberAssignment(key, None));

@@ -1,8 +1,8 @@
 //! A group that is in use changes its protocol (KIP-848, "Online migration").
 //!
-//! The first member of the consumer protocol that comes to a classic group takes it along: the others
-//! stay classic members of a consumer group. When the last one of the consumer protocol goes, the
-//! group is a classic one again. `group.consumer.migration.policy` says which of both may happen.
+//! A classic group is upgraded when the first member with the consumer protocol joins. The others remain as classic
+//! members of the consumer group. The group is downgraded when the last member with the consumer protocol leaves.
+//! `group.consumer.migration.policy` decides which directions are allowed.
 
 use super::classic_members::{first_protocol, owned_partitions, read, write_assignment};
 use super::heartbeat::Refusal;
@@ -27,7 +27,7 @@ use headwater_types::{ErrorCode, PartitionIndex, TopicPartition};
 use std::collections::BTreeSet;
 
 impl Groups {
-    /// Makes a classic group one that a member of the consumer protocol can join.
+    /// Upgrades a classic group, so that a member with the consumer protocol can join.
     pub(super) fn upgrade(&mut self, turn: &mut Turn<'_>, group_id: &Str) -> Result<(), Refusal> {
         let Some(Members::Classic(group)) = self.groups.get_mut(group_id).map(|it| &mut it.members)
         else {
@@ -39,7 +39,7 @@ impl Groups {
         }
         if !group.is_empty() {
             records.extend(upgraded(group, group_id, turn)?);
-            // Whoever waits for the others joins again, and finds the consumer group.
+            // Members that wait in JoinGroup or SyncGroup must rejoin, and then find the consumer group.
             for (ticket, answer) in group.abandon(ErrorCode::RebalanceInProgress) {
                 turn.reply(ticket, answer);
             }
@@ -51,7 +51,7 @@ impl Groups {
         Ok(())
     }
 
-    /// Whether the group is to be a classic one once `leaving` have gone.
+    /// Whether the group should be downgraded to a classic group once the `leaving` members are gone.
     pub(super) fn becomes_classic(
         &self,
         turn: &Turn<'_>,
@@ -70,7 +70,7 @@ impl Groups {
             && staying.iter().all(|member| member.classic().is_some())
     }
 
-    /// Makes a group whose members all speak the classic protocol, but for `leaving`, a classic one.
+    /// Downgrades a group to a classic group. All members except `leaving` must use the classic protocol.
     pub(super) fn downgrade(
         &mut self,
         turn: &mut Turn<'_>,
@@ -106,7 +106,7 @@ fn classic_key(group_id: &Str) -> GroupMetadataKey {
     GroupMetadataKey { group: group_id.clone() }
 }
 
-/// The records of a consumer group with the members of a classic one, each having what it had.
+/// The records that turn a classic group into a consumer group. Each member keeps its partitions.
 fn upgraded(group: &ClassicGroup, group_id: &Str, turn: &Turn<'_>) -> Result<Vec<Record>, Refusal> {
     let refuse = |reason| Refusal::NotUpgraded { group: group_id.clone(), reason };
     let settings = turn.world.settings();
@@ -134,12 +134,13 @@ fn upgraded(group: &ClassicGroup, group_id: &Str, turn: &Turn<'_>) -> Result<Vec
         let told = member_metadata(member, group.protocol()).map_err(refuse)?;
         members.push((id, has, told));
     }
-    // The leader may have given something to two members. One has it until they have joined again.
+    // The leader may have assigned a partition to two members. Only the first keeps it until they rejoin.
     let mut taken = BTreeSet::new();
     for (_, has, _) in &mut members {
         has.retain(|partition| taken.insert(*partition));
     }
-    // Members may keep what they have while they join, when their assignment is not known any more.
+    // During a rebalance the stored assignment may be gone while members still own partitions, so add those that they
+    // report.
     for (_, has, (_, subscription)) in &mut members {
         let says_it_has = owned_partitions(subscription, turn.world);
         has.extend(says_it_has.into_iter().filter(|partition| taken.insert(*partition)));
@@ -171,7 +172,7 @@ fn upgraded(group: &ClassicGroup, group_id: &Str, turn: &Turn<'_>) -> Result<Vec
     Ok(records)
 }
 
-/// What the leader of a classic group gave a member.
+/// The partitions that a classic group's leader assigned to a member.
 fn assigned_partitions(
     member: &ClassicMember,
     world: &(impl World + ?Sized),
@@ -194,7 +195,7 @@ fn assigned_partitions(
     Ok(partitions)
 }
 
-/// What a classic member told of itself, as a consumer group keeps it, and in its own words.
+/// Converts a classic member's metadata for a consumer group, and also returns its decoded subscription.
 fn member_metadata(
     member: &ClassicMember,
     protocol: Option<&Str>,
@@ -227,8 +228,8 @@ fn member_metadata(
     Ok((wants, subscription))
 }
 
-/// The record of a classic group with those members that stay, each having what it has or may still
-/// have: if the group changes its protocol back before they have joined again, nobody else gets it.
+/// The classic group record for the remaining members. Each keeps its assigned and its unrevoked partitions, so that no
+/// other member gets them if the group is upgraded again before they rejoin.
 fn downgraded(
     group: &ConsumerGroup,
     leaving: &BTreeSet<Str>,
@@ -238,7 +239,7 @@ fn downgraded(
         let protocols = member.classic().map(|it| &it.supported_protocols[..]).unwrap_or_default();
         protocols.iter().map(|protocol| protocol.name.clone()).collect()
     };
-    // All know the same protocol, or they had not been let in.
+    // The members have a common protocol, because JoinGroup checks that.
     let known = group.staying(leaving).map(|(_, member)| names(member));
     let common = known.reduce(|one, other| &one & &other).unwrap_or_default();
     let best = group.staying(leaving).filter_map(|(_, member)| first_protocol(member));
@@ -249,7 +250,7 @@ fn downgraded(
         let (metadata, classic) = (member.metadata()?, member.classic()?);
         let spoken = classic.supported_protocols.iter().find(|it| it.name == protocol)?;
         let version = Reader::new(spoken.metadata.clone()).i16().unwrap_or(0);
-        // Names of topics that exist are never too long to be written.
+        // Encoding cannot fail, because the name of an existing topic is never too long.
         let current = member.current();
         let has: BTreeSet<&TopicPartition> =
             current.assigned.keys().chain(current.revoking.keys()).collect();

@@ -1,10 +1,10 @@
-//! Consumer groups (KIP-848): the coordinator decides who reads what, and each member gets there by
-//! its heartbeats alone, without waiting for the others.
+//! Consumer groups (KIP-848): the coordinator computes the assignment, and each member converges to it through its own
+//! heartbeats, without waiting for the others.
 //!
-//! `state` is what a group's records say. `heartbeat` is where to begin reading: a member joins or
-//! reports, `target` notices that the group needs another assignment and makes it with an `assignor`,
-//! `reconcile` takes the member's next step towards it. Members that still speak the classic protocol
-//! go the same way (`classic_members`), and a group as a whole changes its protocol in `migration`.
+//! `state` holds the state from a group's records. Start reading at `heartbeat`, which handles a member's request.
+//! `target` detects that the group needs a new assignment and computes it with an `assignor`, and `reconcile` moves the
+//! member one step toward it. Members with the classic protocol follow the same path (`classic_members`), and
+//! `migration` upgrades or downgrades a whole group.
 
 mod assignor;
 mod classic_members;
@@ -46,7 +46,7 @@ impl Groups {
         }
     }
 
-    /// Puts a record of a consumer group into force; returns the one that takes it back.
+    /// Applies a consumer group record, and returns the record that undoes it.
     pub(crate) fn apply_consumer(&mut self, record: Record) -> Record {
         match record {
             Record::ConsumerGroupMetadata(key, value) => {
@@ -87,8 +87,8 @@ impl Groups {
         }
     }
 
-    /// Changes a consumer group, which begins with its first record and ends with its last. Only a
-    /// record that says something makes one of a classic group, whose own record is gone by then.
+    /// Changes a consumer group, which exists while it has at least one record. Only a record with a value replaces a
+    /// classic group, whose own record has been deleted by then.
     fn change<T>(
         &mut self,
         group_id: &Str,
@@ -120,8 +120,8 @@ impl Groups {
         }
     }
 
-    /// A write has failed: members that it had taken out are back, and what the group had learned of
-    /// its topics is to be found out again.
+    /// Handles a failed write: re-arms the deadlines of the members that the rollback restored, and makes the groups
+    /// recheck their topics.
     pub(crate) fn consumer_groups_reverted(
         &mut self,
         now: Now,
@@ -137,8 +137,8 @@ impl Groups {
         }
     }
 
-    /// Topics appeared, vanished or have more partitions. Each group looks when it next hears from a
-    /// member, so that thousands of new topics cost no more than a few.
+    /// Notes that topics were created, deleted or expanded. Each group checks its topics at its next heartbeat, so that
+    /// thousands of new topics cost no more than a few.
     pub(crate) fn consumer_groups_topics_changed(&mut self) {
         for group in self.groups.values_mut() {
             if let Members::Consumer(group) = &mut group.members {
@@ -147,7 +147,7 @@ impl Groups {
         }
     }
 
-    /// Has the group looked at when its first member's time is up.
+    /// Schedules the group's timer for `at_ms` at the latest.
     fn remind_of_members(&mut self, group_id: &str, at_ms: u64) {
         let Some((group, _)) = self.groups.get_key_value(group_id) else { return };
         self.timers.remind(Timer::Consumer { group: group.clone() }, at_ms);
@@ -155,7 +155,7 @@ impl Groups {
 }
 
 impl Record {
-    /// The consumer group that the record is about, if it is.
+    /// The group id, if this is a consumer group record.
     fn consumer_group(&self) -> Option<&Str> {
         match self {
             Record::ConsumerGroupMetadata(key, _)

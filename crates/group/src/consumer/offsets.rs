@@ -1,29 +1,27 @@
-//! Who may commit and fetch offsets of a consumer group.
+//! Validates the sender of an offset commit or fetch in a consumer group.
 
 use super::ConsumerGroup;
 use headwater_protocol::messages::offset_commit::OffsetCommitRequest;
 use headwater_types::{ErrorCode, PartitionIndex, TopicPartition};
 
-/// The first version of OffsetCommit that members of the consumer protocol may use: older ones do not
-/// tell them how to go on when they are refused.
+/// The first version of OffsetCommit that members with the consumer protocol may use. Older versions lack the error
+/// that lets them recover from a rejection.
 pub(crate) const EPOCHS_FROM: i16 = 9;
 
 impl ConsumerGroup {
-    /// Whether the sender may commit all that the request names.
+    /// Checks whether the sender may commit all partitions in the request.
     ///
-    /// A member that has not seen its newest epoch yet may still commit what it has had since the
-    /// epoch that it names (KIP-1251).
+    /// A member with a stale epoch may still commit the partitions that it has owned since that epoch (KIP-1251).
     ///
     /// # Errors
-    /// The sender is no member, or it names a partition that is not its own any more, or not yet
-    /// again.
+    /// The sender is not a member, or it has not owned some partition continuously since the request's epoch.
     pub(crate) fn check_commit(
         &self,
         request: &OffsetCommitRequest,
         api_version: i16,
     ) -> Result<(), ErrorCode> {
         let named = request.generation_id_or_member_epoch;
-        // Administrators, and consumers that assign themselves.
+        // Allow admin clients, and consumers with manual assignment.
         if named < 0 && self.is_empty() {
             return Ok(());
         }
@@ -51,10 +49,10 @@ impl ConsumerGroup {
         Err(stale(is_classic))
     }
 
-    /// Whether a member may ask for offsets; one that does not name itself may.
+    /// Checks whether the sender may fetch offsets. A request without member id and epoch is always allowed.
     ///
     /// # Errors
-    /// The member is none, or not in that epoch.
+    /// The member is unknown, or has another epoch.
     pub(crate) fn check_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         let member = match member_id {
             None if epoch < 0 => return Ok(()),

@@ -1,25 +1,25 @@
 //! Subscriptions by regular expression (`SubscribedTopicRegex` of KIP-848).
 //!
-//! Clients write them in the syntax of RE2, which that of the `regex` crate contains but for `\Q..\E`
-//! and `\C`. Topic names are ASCII, and so are the classes: `\p{..}` is refused.
+//! Clients use RE2 syntax, which the `regex` crate supports except for `\Q..\E` and `\C`. Topic names are ASCII, so
+//! character classes are too, and `\p{..}` is rejected.
 
 use regex::bytes::{Regex, RegexBuilder};
 use thiserror::Error;
 
-/// The longest expression that is looked at, in bytes.
+/// The maximum length of an expression, in bytes.
 const EXPRESSION_BYTES_MAX: usize = 64 << 10;
 
-/// How much memory a compiled expression may take: `(a{1000}){1000}` is short. It bounds the time that
-/// a name takes, too.
+/// The memory limit of a compiled expression, because a short one such as `(a{1000}){1000}` can be huge. It also bounds
+/// the time to match a name.
 const COMPILED_BYTES_MAX: usize = 256 << 10;
 
-/// An expression that a member may not subscribe by.
+/// A regular expression that is not valid in a subscription.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 #[error("SubscribedTopicRegex `{expression}` is no regular expression: {reason}")]
 pub(crate) struct InvalidPattern {
-    /// What came, its beginning if it is long.
+    /// The expression, truncated if it is long.
     expression: String,
-    /// What is wrong with it.
+    /// Why it is invalid.
     reason: String,
 }
 
@@ -31,8 +31,7 @@ impl TopicPattern {
     /// Compiles `expression`.
     ///
     /// # Errors
-    /// It is no expression, or one that is too large: the member is told
-    /// INVALID_REGULAR_EXPRESSION.
+    /// The expression is invalid or too large. The member gets INVALID_REGULAR_EXPRESSION.
     pub(crate) fn parse(expression: &str) -> Result<Self, InvalidPattern> {
         let invalid = |reason: String| InvalidPattern {
             expression: expression.chars().take(249).collect(),
@@ -46,7 +45,7 @@ impl TopicPattern {
                 RegexBuilder::new(pattern).unicode(false).size_limit(COMPILED_BYTES_MAX).build();
             compiled.map_err(|error| match error {
                 regex::Error::CompiledTooBig(_) => invalid("it is too large".to_owned()),
-                // The last line says what is wrong, those before draw where.
+                // The error's last line has the reason. The earlier lines only mark the position.
                 error => {
                     let text = error.to_string();
                     let reason = text.lines().last().unwrap_or_default();
@@ -54,7 +53,7 @@ impl TopicPattern {
                 }
             })
         };
-        // By itself first: `a)|(b` would be whole between the brackets that are put around it.
+        // Compile it alone first, because the invalid `a)|(b` would become valid inside the added parentheses.
         compile(expression)?;
         compile(&format!(r"\A(?:{expression})\z")).map(Self)
     }

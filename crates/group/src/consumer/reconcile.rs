@@ -1,29 +1,28 @@
-//! How one member gets from what it has to what it shall have (KIP-848, "Reconciliation").
+//! How one member moves from its current assignment to its target assignment (KIP-848, "Reconciliation").
 //!
-//! First it gives up what it shall not have any more, and stays in its epoch until its heartbeat no
-//! longer lists that. Then it enters the epoch of the target and gets what is free; what others
-//! still have comes with a later heartbeat. So a partition has one owner at any time, and nobody
-//! waits for the whole group.
+//! First the member revokes the partitions outside its target, and keeps its epoch until its heartbeat no longer lists
+//! them. Then it moves to the target's epoch and gets the free partitions. Those that other members still own follow
+//! with a later heartbeat. So a partition has at most one owner, and no member waits for the whole group.
 
 use headwater_types::{TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Where a member stands between what it has and what it shall have.
+/// A member's reconciliation state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum MemberState {
-    /// It has what it shall have.
+    /// The member has its target assignment.
     #[default]
     Stable,
-    /// It must give up partitions before it can go on.
+    /// The member must revoke partitions before it can continue.
     UnrevokedPartitions,
-    /// It waits for partitions that others must give up.
+    /// The member waits for other members to revoke partitions.
     UnreleasedPartitions,
-    /// A state of a later version: the member must begin anew, without partitions.
+    /// A state written by a later version. The member must start again without partitions.
     Unknown,
 }
 
 impl MemberState {
-    /// The number in the record.
+    /// The state's code in the record.
     pub(crate) fn code(self) -> i8 {
         match self {
             MemberState::Stable => 0,
@@ -33,7 +32,7 @@ impl MemberState {
         }
     }
 
-    /// The state of that number.
+    /// The state with that code.
     pub(crate) fn from_code(code: i8) -> Self {
         match code {
             0 => MemberState::Stable,
@@ -44,41 +43,41 @@ impl MemberState {
     }
 }
 
-/// Partitions, and the epoch in which the member got each: offsets of an older epoch are refused for
-/// it (KIP-1251).
+/// Partitions, each with the epoch in which the member got it. Offset commits with an older epoch are rejected for that
+/// partition (KIP-1251).
 pub(crate) type Owned = BTreeMap<TopicPartition, i32>;
 
-/// What a member has: the record `ConsumerGroupCurrentMemberAssignment`.
+/// A member's current assignment: the record `ConsumerGroupCurrentMemberAssignment`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CurrentAssignment {
-    /// The epoch that the member must name.
+    /// The epoch that the member must send.
     pub(crate) epoch: i32,
-    /// The one before: a member that has not seen the answer still names it.
+    /// The previous epoch, which a member still sends if it missed the response.
     pub(crate) previous_epoch: i32,
-    /// Where it stands.
+    /// The reconciliation state.
     pub(crate) state: MemberState,
-    /// What it is told to have.
+    /// The partitions assigned to the member.
     pub(crate) assigned: Owned,
-    /// What it must give up, and may still have.
+    /// The partitions that the member must revoke, and may still own.
     pub(crate) revoking: Owned,
 }
 
-/// What a member shall get to.
+/// The target and other inputs of a member's reconciliation.
 pub(crate) struct Goal<'a> {
     /// The epoch of the target.
     pub(crate) epoch: i32,
-    /// What the member shall have in it.
+    /// The member's target assignment.
     pub(crate) partitions: &'a BTreeSet<TopicPartition>,
     /// The topics that it subscribes to now. The target may be older than that.
     pub(crate) subscribed: &'a BTreeSet<TopicId>,
     /// Whether the subscription changed with this heartbeat.
     pub(crate) subscription_changed: bool,
-    /// What the member says that it has; None where it did not say.
+    /// The partitions that the member reports as owned, or `None` if the request omits them.
     pub(crate) owned: Option<&'a BTreeSet<TopicPartition>>,
 }
 
 impl CurrentAssignment {
-    /// What a member has that nothing is known of.
+    /// The assignment of a member that has no record of one.
     pub(crate) const NOTHING: Self = Self {
         epoch: 0,
         previous_epoch: 0,
@@ -87,8 +86,8 @@ impl CurrentAssignment {
         revoking: Owned::new(),
     };
 
-    /// The next step towards `goal`, or the same again where there is none to take now. `is_free`
-    /// tells whether nobody has a partition.
+    /// The assignment after the next step toward `goal`; unchanged if no step is possible now. `is_free` says whether a
+    /// partition has no owner.
     pub(crate) fn towards(
         &self,
         goal: &Goal<'_>,
@@ -126,7 +125,7 @@ impl CurrentAssignment {
             if assigned.contains_key(partition) {
                 continue;
             }
-            // What the member had to give up it has given up, or it would not have come here.
+            // At this point the member has released its `revoking` partitions, so they are free too.
             if is_free(partition) || self.revoking.contains_key(partition) {
                 assigned.insert(*partition, goal.epoch);
             } else {
@@ -143,7 +142,7 @@ impl CurrentAssignment {
         }
     }
 
-    /// Takes away what the member no longer subscribes to, before there is a target that knows.
+    /// Revokes the partitions of unsubscribed topics, without waiting for a new target assignment.
     fn without_unsubscribed(&self, goal: &Goal<'_>) -> CurrentAssignment {
         let (assigned, dropped): (Owned, Owned) =
             self.assigned.iter().partition(|(owned, _)| goal.subscribed.contains(&owned.topic));
@@ -162,7 +161,7 @@ impl CurrentAssignment {
 }
 
 impl Goal<'_> {
-    /// Whether the member may still have one of these. A member that did not say may.
+    /// Whether the member may still own one of these partitions. Assumed so if it did not report its partitions.
     fn still_has(&self, revoking: &Owned) -> bool {
         match self.owned {
             None => !revoking.is_empty(),
@@ -193,7 +192,7 @@ mod tests {
         CurrentAssignment { epoch, previous_epoch: epoch - 1, assigned, ..Default::default() }
     }
 
-    /// A step with `taken` being somebody's.
+    /// Runs one step in which the `taken` partitions already have an owner.
     fn step(
         current: &CurrentAssignment,
         (epoch, partitions): (i32, &[i32]),

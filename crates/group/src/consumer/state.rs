@@ -1,8 +1,8 @@
-//! What is known of a consumer group: its records in force, and what follows from them.
+//! A consumer group's state: its latest records, and the indexes derived from them.
 //!
-//! Every kind of record has its place here and a function that puts one into force and gives back
-//! the one that was, so that a failed write can be taken back and loading is the same as deciding.
-//! They accept records in any order: compaction leaves tombstones whose originals are gone.
+//! Each record type has a field, and a function that applies a record and returns the previous value. So a failed write
+//! can be rolled back, and loading uses the same code as request handling. The functions accept records in any order,
+//! because compaction leaves tombstones whose originals are gone.
 
 use super::reconcile::{CurrentAssignment, MemberState, Owned};
 use crate::deadlines::Deadlines;
@@ -19,7 +19,7 @@ use headwater_types::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem;
 
-/// Pending member ids of a group, at most. If its id is forgotten, a member asks for another.
+/// The maximum number of pending member ids per group. A member whose id was evicted requests a new one.
 const PENDING_IDS_MAX: usize = 1_000;
 
 /// One group of KIP-848, with members of both protocols.
@@ -29,7 +29,7 @@ pub(crate) struct ConsumerGroup {
     metadata: Option<ConsumerGroupMetadataValue>,
     /// The epoch of the newest target, and when that was made.
     target: Option<ConsumerGroupTargetAssignmentMetadataValue>,
-    /// What Kafka before 4.1 wrote in place of the hash; removed when the group next changes.
+    /// The record that Kafka before 4.1 wrote instead of the hash. It is removed when the group next changes.
     partition_metadata: Option<ConsumerGroupPartitionMetadataValue>,
     members: BTreeMap<Str, Member>,
     /// The topics that match each regular expression that members subscribe by.
@@ -37,21 +37,21 @@ pub(crate) struct ConsumerGroup {
 
     /// The member behind each `group.instance.id`.
     instances: BTreeMap<Str, Str>,
-    /// The member that has, or may still have, a partition: until its heartbeat says that it has revoked
-    /// the partition, or its session or rebalance timeout is over.
+    /// The member that owns, or may still own, each partition. It remains the owner until its heartbeat confirms the
+    /// revocation, or its session or rebalance timeout expires.
     holders: BTreeMap<TopicPartition, Str>,
-    /// What is only in memory.
+    /// State that is only in memory.
     pub(crate) soft: Soft,
 }
 
-/// What a new coordinator finds out again.
+/// In-memory state that a new coordinator can rebuild.
 #[derive(Clone, Debug)]
 pub(crate) struct Soft {
-    /// Whether topics may have changed since the group last looked.
+    /// Whether topics may have changed since the group last checked them.
     pub(crate) topics_changed: bool,
-    /// The same, as far as its regular expressions go.
+    /// Whether topics may have changed since the regular expressions were last resolved.
     pub(crate) expressions_stale: bool,
-    /// When these were last held against all topics, on the monotonic clock.
+    /// When the regular expressions were last matched against all topics, on the monotonic clock.
     pub(crate) resolved_ms: Option<u64>,
     /// The newest ids that were given to classic members which claim partitions, and have not joined yet.
     pending_ids: VecDeque<Str>,
@@ -75,33 +75,33 @@ impl Soft {
         self.pending_ids.truncate(PENDING_IDS_MAX);
     }
 
-    /// Forgets such an id, and returns whether it was remembered.
+    /// Removes a pending member id, and returns whether it was pending.
     pub(crate) fn take_pending(&mut self, member_id: &Str) -> bool {
         let place = self.pending_ids.iter().position(|pending| pending == member_id);
         place.and_then(|place| self.pending_ids.remove(place)).is_some()
     }
 
-    /// Has the group look at its topics when it next hears from a member.
+    /// Makes the group recheck its topics at its next heartbeat.
     pub(crate) fn look_again(&mut self) {
         self.topics_changed = true;
         self.expressions_stale = true;
     }
 }
 
-/// What three records say of one member.
+/// One member's state, from its three records.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Member {
-    /// Who it is and what it wants. Only who has this is a member.
+    /// Its identity and subscription. An entry without this record is not a member.
     metadata: Option<ConsumerGroupMemberMetadataValue>,
-    /// What it shall have.
+    /// Its target assignment.
     target: Option<BTreeSet<TopicPartition>>,
-    /// What it has.
+    /// Its current assignment.
     current: Option<CurrentAssignment>,
-    /// Until when it must show itself.
+    /// Its session and rebalance deadlines.
     pub(crate) deadlines: Deadlines,
 }
 
-/// Records into force, each giving back the one that was.
+/// Each `put_` method applies a record, and returns the previous value.
 impl ConsumerGroup {
     pub(crate) fn put_metadata(
         &mut self,
@@ -180,7 +180,7 @@ impl ConsumerGroup {
                 self.holders.remove(&partition);
             }
         }
-        // The same text for all: the one that the member is known by.
+        // Share the stored copy of the member id among all entries.
         if let Some((id, _)) = self.members.get_key_value(id) {
             self.holders.extend(now.into_iter().map(|partition| (partition, id.clone())));
         }
@@ -209,9 +209,9 @@ impl ConsumerGroup {
     }
 }
 
-/// What the records say.
+/// Read access to the group's state.
 impl ConsumerGroup {
-    /// Grows whenever a new target is needed.
+    /// The group epoch, which increases whenever a new target assignment is needed.
     pub(crate) fn epoch(&self) -> i32 {
         self.metadata.as_ref().map_or(0, |metadata| metadata.epoch)
     }
@@ -221,7 +221,7 @@ impl ConsumerGroup {
         self.metadata.as_ref().map_or(0, |metadata| metadata.metadata_hash)
     }
 
-    /// The epoch for which there is a target.
+    /// The group epoch of the latest target assignment.
     pub(crate) fn assignment_epoch(&self) -> i32 {
         self.target.as_ref().map_or(0, |target| target.assignment_epoch)
     }
@@ -236,24 +236,22 @@ impl ConsumerGroup {
         self.partition_metadata.is_some()
     }
 
-    /// Who is in the group, by id.
+    /// The members, in id order.
     pub(crate) fn members(
         &self,
     ) -> impl Iterator<Item = (&Str, &Member, &ConsumerGroupMemberMetadataValue)> {
         self.members.iter().filter_map(|(id, member)| Some((id, member, member.metadata.as_ref()?)))
     }
 
-    /// Everybody of whom there is any record.
+    /// All member ids that have any record.
     pub(crate) fn members_ids(&self) -> impl Iterator<Item = &Str> {
         self.members.keys()
     }
 
-    /// How many are in the group.
     pub(crate) fn members_count(&self) -> usize {
         self.members().count()
     }
 
-    /// A member.
     pub(crate) fn member(&self, id: &str) -> Option<&Member> {
         self.members.get(id).filter(|member| member.metadata.is_some())
     }
@@ -263,7 +261,6 @@ impl ConsumerGroup {
         self.members.get_key_value(id).filter(|(_, member)| member.metadata.is_some())
     }
 
-    /// The deadlines of a member, to be changed.
     pub(crate) fn deadlines_mut(&mut self, id: &str) -> Option<&mut Deadlines> {
         self.members.get_mut(id).map(|member| &mut member.deadlines)
     }
@@ -274,12 +271,12 @@ impl ConsumerGroup {
         Some((id, self.member(id)?))
     }
 
-    /// Whether nobody has the partition.
+    /// Whether the partition has no owner.
     pub(crate) fn is_free(&self, partition: &TopicPartition) -> bool {
         !self.holders.contains_key(partition)
     }
 
-    /// The topics that match an expression, by name, if it was looked at yet.
+    /// The names of the topics that match an expression, if it has been resolved.
     pub(crate) fn resolved(&self, expression: &str) -> Option<&[Str]> {
         self.resolved.get(expression).map(|value| &value.topics[..])
     }
@@ -289,7 +286,7 @@ impl ConsumerGroup {
         self.resolved.keys()
     }
 
-    /// Those that nobody subscribes by any more.
+    /// The resolved expressions that no member uses any more.
     pub(crate) fn unused_expressions(&self) -> impl Iterator<Item = &Str> {
         let used = self.expressions();
         self.resolved_expressions().filter(move |expression| !used.contains(expression))
@@ -321,7 +318,7 @@ impl ConsumerGroup {
         self.members().next().is_none()
     }
 
-    /// Whether members read a topic: its offsets do not expire.
+    /// Whether any member subscribes to a topic. Then its offsets do not expire.
     pub(crate) fn reads(&self, topic: &str) -> bool {
         self.members().any(|(_, _, it)| self.topics_of(it).any(|name| name == topic))
     }
@@ -345,40 +342,40 @@ impl ConsumerGroup {
 }
 
 impl Member {
-    /// The epoch that the member must name; 0 before it has one.
+    /// The epoch that the member must send, or 0 if it has none yet.
     pub(crate) fn epoch(&self) -> i32 {
         self.current.as_ref().map_or(0, |current| current.epoch)
     }
 
-    /// Who it is and what it wants.
+    /// The member's identity and subscription.
     pub(crate) fn metadata(&self) -> Option<&ConsumerGroupMemberMetadataValue> {
         self.metadata.as_ref()
     }
 
-    /// What makes it a member of the classic protocol, if it is one.
+    /// The classic protocol metadata, if the member uses that protocol.
     pub(crate) fn classic(&self) -> Option<&ClassicMemberMetadata> {
         self.metadata.as_ref()?.classic_member_metadata.as_ref()
     }
 
-    /// Whether it was decided what it shall have, if only nothing.
+    /// Whether the member has a target assignment, even an empty one.
     pub(crate) fn has_target(&self) -> bool {
         self.target.is_some()
     }
 
-    /// What it shall have.
+    /// The member's target assignment.
     pub(crate) fn target(&self) -> &BTreeSet<TopicPartition> {
         const NOTHING: &BTreeSet<TopicPartition> = &BTreeSet::new();
         self.target.as_ref().unwrap_or(NOTHING)
     }
 
-    /// What it has.
+    /// The member's current assignment.
     pub(crate) fn current(&self) -> &CurrentAssignment {
         const NOTHING: &CurrentAssignment = &CurrentAssignment::NOTHING;
         self.current.as_ref().unwrap_or(NOTHING)
     }
 }
 
-/// A copy of what is a slice of a request or of a batch of the log, see [`keep`](crate::keep).
+/// Copies all fields that are slices of a request or log batch; see [`keep`](crate::keep).
 fn kept_metadata(mut value: ConsumerGroupMemberMetadataValue) -> ConsumerGroupMemberMetadataValue {
     keep(&mut value.client_id);
     keep(&mut value.client_host);
@@ -403,7 +400,7 @@ fn keep(text: &mut Str) {
     *text = kept(text);
 }
 
-/// Partitions as messages and records have them: by topic.
+/// Groups partitions by topic, as messages and records do.
 pub(crate) fn by_topic<'a>(
     partitions: impl IntoIterator<Item = &'a TopicPartition>,
 ) -> Vec<(TopicId, Vec<i32>)> {
@@ -417,7 +414,7 @@ pub(crate) fn by_topic<'a>(
     topics
 }
 
-/// The record of what a member shall have.
+/// The record value for a member's target assignment.
 pub(crate) fn target_value(
     partitions: &BTreeSet<TopicPartition>,
 ) -> ConsumerGroupTargetAssignmentMemberValue {
@@ -440,7 +437,7 @@ fn partitions_of(value: &ConsumerGroupTargetAssignmentMemberValue) -> BTreeSet<T
     topics.flat_map(|it| it.partitions.iter().map(partition(it.topic_id))).collect()
 }
 
-/// The record of what a member has.
+/// The record value for a member's current assignment.
 pub(super) fn current_value(
     current: &CurrentAssignment,
 ) -> ConsumerGroupCurrentMemberAssignmentValue {
@@ -465,7 +462,7 @@ pub(super) fn current_value(
 }
 
 fn current_of(value: &ConsumerGroupCurrentMemberAssignmentValue) -> CurrentAssignment {
-    // Kafka before 4.3 kept no epochs: then it may be as new as the member's.
+    // Kafka before 4.3 stored no assignment epochs. Use the member epoch then, which is the latest possible one.
     let owned = |topics: &[CurrentTopicPartitions]| -> Owned {
         let mut owned = Owned::new();
         for topic in topics {

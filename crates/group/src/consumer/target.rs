@@ -1,5 +1,5 @@
-//! What a group shall be like: a new epoch when its members or topics change, a new target for each
-//! epoch, and every member's way there.
+//! Target assignments: the group epoch increases when members or topics change, each epoch gets a new target, and each
+//! member reconciles toward it.
 
 use super::assignor::{Assignor, Candidate, PartitionCounts};
 use super::pattern::TopicPattern;
@@ -18,12 +18,12 @@ use headwater_protocol::wire::Str;
 use headwater_types::{Now, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long expressions are not held against all topics again: topics may be created by the thousand.
+/// The minimum interval for matching expressions against all topics again, because topics may be created by the
+/// thousand.
 const RESOLVE_INTERVAL_MS: u64 = 10_000;
 
 impl Groups {
-    /// Looks whether the group's topics are still as they were in its epoch. If not, or if its
-    /// members `changed`, another begins.
+    /// Bumps the group epoch if the subscribed topics have changed, or if `changed` says that the members have.
     pub(super) fn look_at_topics(&mut self, turn: &mut Turn<'_>, group_id: &Str, changed: bool) {
         let Some(group) = self.consumer_mut(group_id) else { return };
         let topics_changed = std::mem::take(&mut group.soft.topics_changed);
@@ -38,7 +38,7 @@ impl Groups {
         }
     }
 
-    /// The members of the group are others than before.
+    /// Bumps the group epoch after a membership change.
     pub(super) fn members_changed(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.consumer(group_id) else { return };
         let hash = hash_of(group, turn.world);
@@ -56,8 +56,8 @@ impl Groups {
         }
     }
 
-    /// Finds the topics of expressions: of new ones at once, of all when topics have changed. Tells
-    /// whether there are others than before.
+    /// Resolves regular expressions to topics: new expressions at once, and all of them after topics have changed.
+    /// Returns whether any result changed.
     fn resolve_expressions(&mut self, turn: &mut Turn<'_>, group_id: &Str) -> bool {
         let Some(group) = self.consumer_mut(group_id) else { return false };
         let all = group.resolve_is_due(turn.now, turn.world.settings());
@@ -73,8 +73,8 @@ impl Groups {
         if wanted.peek().is_some() {
             turn.world.each_topic(&mut |name| all_topics.push(name.clone()));
         }
-        // One after the other, for each takes memory while it is compiled. Whoever subscribed by them
-        // was told if they are none.
+        // Compile one expression at a time to limit memory. Invalid ones are skipped, because the heartbeat has already
+        // rejected them.
         let found = wanted.filter_map(|it| {
             let pattern = TopicPattern::parse(it).ok()?;
             let topics = all_topics.iter().filter(|name| pattern.matches(name));
@@ -99,8 +99,8 @@ impl Groups {
         changed
     }
 
-    /// Makes the target of a new epoch. What changes in quick succession, as when many members start,
-    /// is to move partitions once: if the last target is too young, this is done later (KIP-1263).
+    /// Computes the target assignment for a new epoch. This is delayed while the last target is too recent, so that a
+    /// burst of changes, such as many members starting, moves partitions only once (KIP-1263).
     pub(super) fn assign(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.consumer(group_id) else { return };
         if group.epoch() <= group.assignment_epoch() || group.is_empty() {
@@ -124,8 +124,8 @@ impl Groups {
         turn.emit(self, Record::ConsumerGroupTargetAssignmentMetadata(key, Some(value)));
     }
 
-    /// Takes a member's next step to what it shall have. `owned` is what it says that it has.
-    /// Tells whether it has other partitions now.
+    /// Moves a member one step toward its target assignment. `owned` has the partitions that it reports. Returns
+    /// whether its assigned partitions changed.
     pub(super) fn reconcile(
         &mut self,
         turn: &mut Turn<'_>,
@@ -164,8 +164,8 @@ impl Groups {
 }
 
 impl ConsumerGroup {
-    /// Whether its expressions are to be held against all topics again: soon after topics have
-    /// changed, and now and then anyway.
+    /// Whether the expressions should be matched against all topics again: soon after a topic change, and otherwise
+    /// periodically.
     fn resolve_is_due(&self, now: Now, settings: &Settings) -> bool {
         let refresh_ms = settings.group_consumer_regex_refresh_interval_ms;
         let refresh_ms = u64::try_from(refresh_ms).unwrap_or(0).max(RESOLVE_INTERVAL_MS);
@@ -175,14 +175,13 @@ impl ConsumerGroup {
     }
 }
 
-/// How long the group must still keep the target that it has.
+/// The time until the group may compute its next target assignment.
 pub(super) fn assignment_due_in_ms(group: &ConsumerGroup, group_id: &str, turn: &Turn<'_>) -> i64 {
     let own = turn.world.group_settings(group_id).consumer_assignment_interval_ms;
     let interval_ms =
         i64::from(own.unwrap_or(turn.world.settings().group_consumer_assignment_interval_ms));
     let age_ms = turn.now.wall_ms.saturating_sub(group.assignment_wall_ms());
-    // Who comes to an empty group has nobody to wait for. Neither must a clock that was set back hold
-    // the group up.
+    // Do not delay the first members of an empty group, or wait for a clock that was set back.
     if age_ms < 0 || group.members().all(|(_, member, _)| !member.has_target()) {
         return 0;
     }
@@ -194,7 +193,7 @@ fn hash_of(group: &ConsumerGroup, world: &(impl World + ?Sized)) -> i64 {
     hash_of_topics(group.topics(), world)
 }
 
-/// What members shall have that they were not to have until now.
+/// The new target assignment of each member whose target changes.
 fn new_target(
     group: &ConsumerGroup,
     world: &(impl World + ?Sized),
@@ -234,13 +233,13 @@ fn new_target(
     changes.map(|((id, _, _), target)| (id.clone(), target_value(&target))).collect()
 }
 
-/// The assignor that most members ask for; the first of the broker's where they do not agree.
+/// The assignor that most members request. A tie goes to the first one in the broker's configuration.
 pub(super) fn assignor_of(group: &ConsumerGroup, settings: &Settings) -> Assignor {
     let votes = |name: &str| {
         group.members().filter(|(_, _, it)| it.server_assignor.as_deref() == Some(name)).count()
     };
     let offered = settings.group_consumer_assignors.iter();
     let known = offered.filter_map(|name| Some((Assignor::by_name(name)?, votes(name))));
-    // Of several with the most votes the last is taken: the first, from behind.
+    // `max_by_key` picks the last maximum, so reverse to get the first.
     known.rev().max_by_key(|(_, votes)| *votes).map_or(Assignor::Uniform, |(assignor, _)| assignor)
 }

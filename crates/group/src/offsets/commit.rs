@@ -1,4 +1,4 @@
-//! OffsetCommit, and TxnOffsetCommit in its form.
+//! OffsetCommit, and TxnOffsetCommit after its conversion to an OffsetCommit.
 
 use crate::api::{Caller, Response};
 use crate::groups::{Group, Members};
@@ -13,11 +13,11 @@ use headwater_protocol::messages::offset_commit::{
 };
 use headwater_types::{ErrorCode, Ticket};
 
-/// The first version that knows consumer groups, and is told that there is no such group.
+/// The first version that supports consumer groups, and gets `GROUP_ID_NOT_FOUND` for a missing group.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
 
 impl Groups {
-    /// OffsetCommit: all that is named, or for a partition the reason why not.
+    /// OffsetCommit: commits each partition's offset, or reports an error for that partition.
     pub(crate) fn offset_commit(
         &mut self,
         turn: &mut Turn<'_>,
@@ -90,7 +90,7 @@ impl Groups {
             Some(Group { members: Members::Streams(group), .. }) => {
                 group.check_commit(request, caller.api_version)
             }
-            // Somebody who only keeps offsets here, and begins to.
+            // The first commit of a client that uses the group only to store offsets.
             None if request.generation_id_or_member_epoch < 0 => Ok(()),
             None if caller.api_version >= GROUP_ID_NOT_FOUND_FROM => {
                 Err(ErrorCode::GroupIdNotFound)
@@ -99,7 +99,8 @@ impl Groups {
         }
     }
 
-    /// A producer commits for a consumer. Producers from before KIP-447 name none, and only their epoch fences them.
+    /// Validates a producer's commit on behalf of a consumer. Producers from before KIP-447 name no member, and only
+    /// their producer epoch fences them.
     fn check_transactional_commit(&self, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
         let has_generation = request.generation_id_or_member_epoch >= 0;
         let has_member = !request.member_id.is_empty() || request.group_instance_id.is_some();

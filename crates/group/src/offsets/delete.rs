@@ -12,7 +12,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
 
 impl Groups {
-    /// OffsetDelete: of topics that nobody in the group reads.
+    /// OffsetDelete: deletes the offsets of topics that no member subscribes to.
     pub(crate) fn offset_delete(
         &mut self,
         turn: &mut Turn<'_>,
@@ -21,7 +21,7 @@ impl Groups {
     ) {
         let refusal = match self.groups.get(&*request.group_id).map(|group| &group.members) {
             None => Some(ErrorCode::GroupIdNotFound),
-            // Of other members than consumers it is not known what they read.
+            // The subscriptions of members that are not consumers are unknown.
             Some(Members::Classic(group)) if !group.is_empty() && !group.is_of_consumers() => {
                 Some(ErrorCode::NonEmptyGroup)
             }

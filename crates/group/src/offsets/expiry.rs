@@ -1,4 +1,4 @@
-//! Offsets that nobody reads on from grow old and go, and with the last of them the group (KIP-211).
+//! Expires unused offsets, and deletes an empty group with its last offset (KIP-211).
 
 use super::{CommittedOffset, Pending};
 use crate::groups::Group;
@@ -10,20 +10,20 @@ use headwater_protocol::wire::Str;
 use headwater_types::{Now, TopicId, Uuid};
 use std::ops::Bound;
 
-/// Pause before the search goes on where a full [`Sweep`] has ended it, in ms.
+/// The pause before a scan resumes after a full [`Sweep`], in ms.
 const PAUSE_MS: i64 = 10;
 
-/// Pause between two searches for offsets of deleted topics, in ms. While the log takes no records, all
-/// of them are in vain.
+/// The pause between two scans for offsets of deleted topics, in ms. The scans are wasted while the log rejects
+/// appends.
 const FORGET_PAUSE_MS: i64 = 100;
 
 impl Groups {
-    /// Sets the timer for the next search.
+    /// Sets the timer for the next expiry scan.
     pub(crate) fn schedule_expiry(&mut self, now: Now, delay_ms: i64) {
         self.timers.remind(Timer::Expiry, now.deadline_after(delay_ms));
     }
 
-    /// Removes what is too old, a part at a time.
+    /// Removes expired offsets, one batch at a time.
     pub(crate) fn expire_offsets(&mut self, turn: &mut Turn<'_>) {
         let settings = turn.world.settings();
         let (mut sweep, pending) = (Sweep::default(), Pending::of(turn, |_| true));
@@ -51,15 +51,15 @@ impl Groups {
         }
     }
 
-    /// The log has refused something. If a search for old offsets is under way, it goes on behind the
-    /// group where it was interrupted: that would be refused again. The next search finds the rest.
+    /// Handles a rejected append. An expiry scan in progress resumes after the group where it stopped, because that
+    /// write would be rejected again. The next scan finds the rest.
     pub(crate) fn expiry_refused(&mut self) {
         if let Some(Bound::Included(group_id)) = self.expiry_goes_on.take() {
             self.expiry_goes_on = Some(Bound::Excluded(group_id));
         }
     }
 
-    /// Has what was committed for deleted topics removed, as soon as others have had their turn.
+    /// Schedules the removal of the offsets of deleted topics for the next tick.
     pub(crate) fn topics_deleted(&mut self, now: Now, deleted: Vec<(TopicId, Str)>) {
         for (id, name) in deleted {
             self.deleted_topics.entry(name).or_default().insert(id);
@@ -67,8 +67,8 @@ impl Groups {
         self.timers.remind(Timer::DeletedTopics, now.deadline_after(0));
     }
 
-    /// Removes offsets of deleted topics, a part at a time, until none is found: what
-    /// the log has refused is found again.
+    /// Removes the offsets of deleted topics, one batch at a time, until a scan finds none. So a rejected append is
+    /// retried.
     pub(crate) fn forget_deleted_topics(&mut self, turn: &mut Turn<'_>) {
         let deleted = &self.deleted_topics;
         let is_gone = |topic: &str, id: TopicId| {

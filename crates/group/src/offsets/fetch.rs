@@ -1,7 +1,7 @@
 //! OffsetFetch.
 //!
-//! An answer leaves when all that stood when it was given is committed, so an offset is stable
-//! in the sense of `RequireStable`, unless an open transaction has a newer one.
+//! A response is sent only after all earlier records are committed. So an offset is stable in the sense of
+//! `RequireStable`, unless an open transaction has a newer one.
 
 use super::{CommittedOffset, Offsets, Pending};
 use crate::api::Response;
@@ -32,7 +32,7 @@ impl Groups {
         turn.reply(ticket, Response::OffsetFetch(answer));
     }
 
-    /// A group that does not exist has committed nothing, which is no error.
+    /// A missing group has no offsets, and is not an error.
     fn fetch_of(
         &self,
         world: &dyn World,
@@ -75,7 +75,7 @@ impl Offsets {
         }
     }
 
-    /// All offsets; those of a topic that had the name of another one before it are nobody's.
+    /// All offsets, except those of an earlier topic with the same name.
     fn answer_for_all(&self, world: &dyn World) -> Vec<OffsetFetchResponseTopics> {
         let topics = self.topics.iter().map(|(name, partitions)| {
             let topic_id = world.topic(name).map_or(Uuid::ZERO, |topic| topic.id);

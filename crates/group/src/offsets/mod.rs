@@ -1,4 +1,4 @@
-//! How far groups have come: committed offsets, whichever protocol a group speaks.
+//! Committed offsets, for groups of any protocol.
 
 mod commit;
 mod delete;
@@ -23,20 +23,20 @@ pub(crate) struct Offsets {
     topics: BTreeMap<Str, BTreeMap<i32, CommittedOffset>>,
 }
 
-/// An offset with what was said of it. There may be millions: it is kept small.
+/// A committed offset with its metadata. It is kept small, because there may be millions.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct CommittedOffset {
     /// The next record to read.
     pub offset: i64,
     /// Epoch of the leader from which the last record was read; -1 where it is not known.
     pub leader_epoch: i32,
-    /// The client's own words; `None` where there are none.
+    /// The client's metadata string, or `None` if it is empty.
     pub metadata: Option<Box<str>>,
     /// When it was committed, in ms of the wall clock.
     pub committed_ms: i64,
-    /// When it is too old, in ms of the wall clock, for clients that said so themselves; else -1.
+    /// The expiry time in wall-clock ms if the client set its own retention, otherwise -1.
     pub expires_ms: i64,
-    /// The topic that it is of, if that was known: a topic of the same name may have come after.
+    /// The topic's id, if it was known. The topic may since have been recreated under the same name.
     pub topic_id: TopicId,
 }
 
@@ -104,14 +104,14 @@ impl CommittedOffset {
         }
     }
 
-    /// Whether it is of another topic than the one asked for, under the same name.
+    /// Whether the offset belongs to a different topic with the same name.
     fn is_of_another(&self, topic_id: TopicId) -> bool {
         self.topic_id != Uuid::ZERO && topic_id != Uuid::ZERO && self.topic_id != topic_id
     }
 }
 
 impl Groups {
-    /// Puts an offset into force, or removes it; returns the record that takes that back.
+    /// Stores or removes an offset, and returns the record that undoes the change.
     pub(crate) fn apply_offset(
         &mut self,
         key: OffsetCommitKey,

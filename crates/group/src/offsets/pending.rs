@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) struct Pending<'a>(BTreeMap<&'a str, BTreeSet<(&'a Str, i32)>>);
 
 impl<'a> Pending<'a> {
-    /// Those of the groups that `is_wanted` accepts.
+    /// Collects the pending offsets of the groups that `is_wanted` accepts.
     pub fn of(turn: &Turn<'a>, is_wanted: impl Fn(&str) -> bool) -> Self {
         let mut pending = Self::default();
         for record in turn.pending() {
@@ -23,7 +23,7 @@ impl<'a> Pending<'a> {
         pending
     }
 
-    /// Whether the offset of a partition may change without another commit.
+    /// Whether an open transaction has an offset for this partition.
     pub fn has(&self, group: &str, topic: &Str, partition: i32) -> bool {
         self.0.get(group).is_some_and(|partitions| partitions.contains(&(topic, partition)))
     }

@@ -58,7 +58,7 @@ impl AllGroups {
         }
     }
 
-    /// It includes those that are being initialised, because they keep their state if a reset fails.
+    /// The group's partitions, including those being initialised, because they keep their state if a reset fails.
     pub(super) fn partitions(&self, group_id: &str) -> Vec<TopicPartition> {
         let known = self.share(group_id).map(ShareGroup::known).unwrap_or_default();
         known.initialized.union(&known.initializing).copied().collect()
@@ -139,7 +139,7 @@ impl AllGroups {
         Ok(())
     }
 
-    /// DeleteGroups, for groups of all kinds. A share group is removed after its states.
+    /// DeleteGroups, for groups of all kinds. A share group is removed after its share state is deleted.
     pub(crate) fn delete_groups(&mut self, turn: &mut AnyTurn<'_>, ticket: Ticket, ids: &[Str]) {
         let (shares, others): (Vec<Str>, Vec<Str>) =
             ids.iter().cloned().partition(|id| self.is_share_group(id));
@@ -176,7 +176,8 @@ impl AllGroups {
         deletions(turn.world, topics.iter())
     }
 
-    /// The steps of a request about `groups` have ended. Adds their errors to its answer, and removes deleted groups.
+    /// Completes a request after its steps for `groups` have ended: adds their errors to the response, and removes
+    /// deleted groups.
     pub(super) fn complete(
         &mut self,
         turn: &mut AnyTurn<'_>,
@@ -244,7 +245,8 @@ fn check_idle(group: &ShareGroup) -> Result<(), Refusal> {
     }
 }
 
-/// The valid offsets of a reset, and its answer if they are set. The last offset of a partition counts.
+/// The valid start offsets of a reset, and the response to send on success. If a partition repeats, its last offset
+/// wins.
 fn check_starts(
     world: &dyn World,
     request: &AlterShareGroupOffsetsRequest,

@@ -1,4 +1,4 @@
-//! The requests about share groups, their answers, and the reasons for a refusal.
+//! Share group requests, their responses, and the reasons for rejecting them.
 
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::alter_share_group_offsets::{
@@ -30,7 +30,7 @@ pub enum ShareApi {
     DeleteOffsets(DeleteShareGroupOffsetsRequest),
 }
 
-/// The answer to the [`ShareApi`] of the same name.
+/// The response to the [`ShareApi`] of the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ShareAnswer {
     /// The member's epoch and assignment.
@@ -46,7 +46,7 @@ pub enum ShareAnswer {
 }
 
 impl ShareApi {
-    /// The answer to a request of which nothing was done.
+    /// The error response for a request that had no effect.
     pub fn refuse(&self, error: ErrorCode) -> ShareAnswer {
         self.refuse_with(error, None)
     }
@@ -72,7 +72,7 @@ impl ShareApi {
 }
 
 impl ShareAnswer {
-    /// The same answer, had nothing come of the request.
+    /// Turns this response into an error response for the same request.
     pub(crate) fn failed(self, error: ErrorCode) -> Self {
         let request = match self {
             Self::Heartbeat(_) => ShareApi::Heartbeat(Default::default()),
@@ -89,7 +89,7 @@ impl ShareAnswer {
     }
 }
 
-/// Why a request changes nothing. Kafka's tools print these texts.
+/// Why a request is rejected. Kafka's tools print these texts.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub(super) enum Refusal {
     #[error("{0}")]

@@ -41,7 +41,7 @@ pub(super) fn assign(members: &[Candidate], partitions: &Partitions) -> Vec<Part
     }
     let mut targets = vec![Partitions::new(); members.len()];
     for (mut indexes, topics) in pools {
-        // The members with the least from other pools come first for an additional partition.
+        // The members with the fewest partitions from other pools get the extra partitions first.
         indexes.sort_by_key(|index| targets.get(*index).map(Partitions::len));
         let share = |member: usize| {
             let previous = of_topics(&members.get(member)?.previous, &topics).into_iter();
@@ -81,7 +81,7 @@ fn divide(shares: &mut [Share], pool: &[TopicPartition]) {
         let missing = least.saturating_sub(share.given.len());
         share.given.extend(open.by_ref().take(missing));
     }
-    // More members have room than share one partition, so each search succeeds.
+    // Each search succeeds, because the members with room outnumber those that share any one partition.
     let mut with_room: VecDeque<&mut Share> =
         shares.iter_mut().filter(|it| it.given.len() == least).collect();
     for partition in open {

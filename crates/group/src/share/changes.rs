@@ -20,10 +20,10 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The pause after a failure.
 const RETRY_MS: u64 = 1_000;
 
-/// The least time that a change may take.
+/// The minimum timeout of a change.
 const TIMEOUT_MIN_MS: u64 = 5_000;
 
-/// How often a group with members makes sure that its partitions have a state. An adopted group has none.
+/// How often a group with members verifies that its partitions have share state. A group adopted from Kafka has none.
 const VERIFY_INTERVAL_MS: u64 = 300_000;
 
 /// The work on the state of one partition.
@@ -51,7 +51,7 @@ pub(super) type Steps = BTreeMap<TopicPartition, Step>;
 /// Work for the share coordinator. Its steps may run in any order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateChange {
-    /// Names it in the news of its end.
+    /// Identifies the change in the notification of its completion.
     pub number: u64,
     /// By group and partition. There is at least one step.
     pub steps: BTreeMap<Str, BTreeMap<TopicPartition, Step>>,
@@ -63,7 +63,7 @@ pub type Failures = BTreeMap<Str, BTreeMap<TopicId, ErrorCode>>;
 #[derive(Debug)]
 pub(super) struct Change {
     steps: BTreeMap<Str, Steps>,
-    /// The request that waits, with its answer if all steps succeed. `None` for a heartbeat's change.
+    /// The waiting request, with its response if all steps succeed. `None` if a heartbeat began the change.
     request: Option<(Ticket, AnyResponse)>,
 }
 
@@ -126,7 +126,8 @@ impl AllGroups {
         }
     }
 
-    /// The groups have no other change. The steps cover all partitions of a topic that is marked as deleting.
+    /// Starts a change. The groups must have no other change in flight, and the steps must cover all partitions of a
+    /// topic that is marked as deleting.
     pub(super) fn begin_change(
         &mut self,
         turn: &mut AnyTurn<'_>,
@@ -153,7 +154,7 @@ impl AllGroups {
         shares.changes.insert(number, Change { steps, request });
     }
 
-    /// The news of a change that has timed out is ignored.
+    /// Completes a change. The notification is ignored if the change has timed out.
     pub(crate) fn end_change(&mut self, turn: &mut AnyTurn<'_>, number: u64, failures: &Failures) {
         if let Some(change) = self.shares.take_change(number) {
             self.finish(turn, change, failures);
@@ -182,7 +183,7 @@ impl AllGroups {
                     }
                 }
             });
-            // After a request the group is empty, and its next member begins an epoch.
+            // An admin request needs no epoch bump: the group is empty, and its next member bumps the epoch.
             if has_more && change.request.is_none() {
                 self.begin_epoch(turn, &group_id);
             }
@@ -196,13 +197,13 @@ impl AllGroups {
 }
 
 impl ShareGroups {
-    /// Whether a reset or a deletion is under way.
+    /// Whether a reset or a deletion is in flight.
     pub(super) fn is_changed_by_request(&self, group: &ShareGroup) -> bool {
         let change = group.change.and_then(|number| self.changes.get(&number));
         change.is_some_and(|change| change.request.is_some())
     }
 
-    /// The effects of a reverted turn are dropped.
+    /// Cancels the changes that a rolled-back turn began, because its effects are dropped.
     pub(super) fn cancel_changes_of_turn(&mut self, now: Now) -> Replies<AnyResponse> {
         let numbers = self.first_change_of_turn..self.next_change;
         numbers.filter_map(|number| self.cancel_change(now, number)).collect()
@@ -213,7 +214,7 @@ impl ShareGroups {
         requests.map(|(ticket, answer)| (ticket, answer.failed(ErrorCode::NotCoordinator)))
     }
 
-    /// Returns the answer for the request that waits.
+    /// Cancels a change, and returns the error response for its waiting request.
     fn cancel_change(&mut self, now: Now, number: u64) -> Option<(Ticket, AnyResponse)> {
         let change = self.take_change(number)?;
         change.steps.keys().for_each(|group_id| self.retry_later(now, group_id));

@@ -1,6 +1,6 @@
 //! ShareGroupHeartbeat: a member joins, stays or leaves, and learns its partitions.
 //!
-//! All checks come before the first record, so a refused request changes nothing.
+//! All checks come before the first record, so a rejected request changes nothing.
 
 use super::api::Refusal;
 use super::assignor::{self, Candidate};
@@ -29,16 +29,16 @@ const JOINS: i32 = 0;
 /// `MemberEpoch` of a member that leaves.
 const LEAVES: i32 = -1;
 
-/// Characters of a member id, as in Kafka.
+/// The maximum length of a member id in characters, as in Kafka.
 const MEMBER_ID_MAX: usize = 36;
 
-/// Bytes of a member's topic names. Its record must fit a batch.
+/// The size limit of a member's topic names, because its record must fit into a batch.
 const SUBSCRIPTION_BYTES_MAX: usize = 512 << 10;
 
 /// The heartbeat interval while members wait for partitions.
 const WAITING_INTERVAL_MS: i32 = 250;
 
-/// Bytes of the tombstones that one step writes for silent members, about.
+/// The approximate size limit of the tombstones that one step writes for expired members.
 const REMOVED_BYTES_MAX: usize = 256 << 10;
 
 impl AllGroups {
@@ -84,7 +84,7 @@ impl AllGroups {
             None if self.shares.is_changed_by_request(group) => Err(Refusal::Busy),
             None => Ok(()),
             Some(member) => {
-                // The answer with the newest epoch may have been lost.
+                // The response with the newest epoch may have been lost.
                 let previous = member.current.as_ref().map_or(JOINS, |it| it.previous_member_epoch);
                 match [JOINS, previous, member.epoch()].contains(&named) {
                     true => Ok(()),
@@ -146,7 +146,7 @@ impl AllGroups {
         self.shares.groups.get(group_id)?.members.get(member_id)
     }
 
-    /// Begins an epoch if a subscription or a subscribed topic has changed.
+    /// Bumps the group epoch if a subscription or a subscribed topic has changed.
     fn check_topics(&mut self, turn: &mut AnyTurn<'_>, group_id: &Str, resubscribes: bool) {
         let Some(group) = self.shares.groups.get_mut(group_id) else { return };
         if group.has_checked_topics && !resubscribes {
@@ -159,7 +159,7 @@ impl AllGroups {
         }
     }
 
-    /// Returns the new epoch. It creates a missing group.
+    /// Bumps the group epoch and returns it. Creates the group if it is missing.
     pub(super) fn begin_epoch(&mut self, turn: &mut AnyTurn<'_>, group_id: &Str) -> i32 {
         let missing = ShareGroup::default();
         let group = self.shares.groups.get(group_id).unwrap_or(&missing);
@@ -170,7 +170,7 @@ impl AllGroups {
         epoch
     }
 
-    /// Computes the target of a new epoch, unless the last one is too young (KIP-1263).
+    /// Computes the target assignment for a new epoch, unless the last one is too recent (KIP-1263).
     fn assign(&mut self, turn: &mut AnyTurn<'_>, group_id: &Str) {
         let Some(group) = self.shares.groups.get(group_id) else { return };
         let (assignment_epoch, world) = (group.epoch(), turn.world);
@@ -181,7 +181,7 @@ impl AllGroups {
         let interval_ms = i64::from(world.share_settings(group_id).assignment_interval_ms);
         let is_young = (0..interval_ms).contains(&turn.now.wall_ms.saturating_sub(assigned_ms));
         let mut targets = group.members.values().filter_map(|it| it.target.as_ref());
-        // The interval saves moves, so a group without partitions does not wait.
+        // The delay only avoids partition moves, so a group without assigned partitions skips it.
         if is_young && targets.any(|it| !it.topic_partitions.is_empty()) {
             return;
         }
@@ -268,7 +268,7 @@ impl AllGroups {
     }
 }
 
-/// The checks of a request by itself.
+/// Validates the parts of a request that do not depend on the group's state.
 fn check(request: &ShareGroupHeartbeatRequest) -> Result<(), Refusal> {
     let is_blank = |text: &str| text.trim().is_empty();
     let topics = request.subscribed_topic_names.as_deref().unwrap_or_default();

@@ -53,7 +53,7 @@ impl ShareGroups {
         self.groups.is_empty()
     }
 
-    /// Puts a record into force, and returns the one that takes it back.
+    /// Applies a record, and returns the record that undoes it.
     pub fn apply(&mut self, record: ShareRecord) -> ShareRecord {
         let group_id = kept(record.group_id());
         let group = self.groups.entry(group_id.clone()).or_default();
@@ -73,7 +73,7 @@ impl ShareGroups {
         self.first_change_of_turn = self.next_change;
     }
 
-    /// A group with members looks at its topics at the next heartbeat.
+    /// Handles a topic change. A group with members checks its topics at the next heartbeat.
     pub fn learn(&mut self, now: Now, news: &News) {
         for (group_id, group) in &mut self.groups {
             group.has_checked_topics = false;
@@ -90,7 +90,7 @@ impl ShareGroups {
         self.timers.next_ms()
     }
 
-    /// The records of the last turn were taken back.
+    /// Handles the rollback of the last turn's records.
     pub fn reverted(
         &mut self,
         now: Now,
@@ -175,7 +175,8 @@ impl AllGroups {
         self.share(group_id).is_some()
     }
 
-    /// A release without share groups may have given the id of an adopted one to another group, which keeps it.
+    /// The share group with this id, unless another kind of group has the id. A release without share groups may have
+    /// reused the id of a share group adopted from Kafka.
     fn share(&self, group_id: &str) -> Option<&ShareGroup> {
         self.shares.groups.get(group_id).filter(|_| !self.groups.groups.contains_key(group_id))
     }
@@ -187,7 +188,7 @@ impl AllGroups {
         })
     }
 
-    /// The share group, or `None` if the id is free. Offsets in an open transaction take an id too.
+    /// The share group, or `None` if the id is free. Offsets in an open transaction also reserve their group id.
     fn existing_or_free(
         &self,
         turn: &AnyTurn<'_>,

@@ -61,9 +61,9 @@ records! {
     Group(ConsumerGroupKey, ShareGroupMetadataValue) = 11,
     /// The epoch of the target assignment.
     TargetEpoch(ConsumerGroupKey, ConsumerGroupTargetAssignmentMetadataValue) = 12,
-    /// The partitions that a member shall have.
+    /// A member's target assignment.
     Target(ConsumerGroupMemberKey, ConsumerGroupTargetAssignmentMemberValue) = 13,
-    /// The epoch and the partitions that a member was told.
+    /// The epoch and the partitions that were sent to a member.
     Current(ConsumerGroupMemberKey, ShareGroupCurrentMemberAssignmentValue) = 14,
     /// The partitions that have a state at the share coordinator.
     Partitions(ConsumerGroupKey, ShareGroupStatePartitionMetadataValue) = 15,

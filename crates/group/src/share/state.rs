@@ -1,4 +1,4 @@
-//! One share group: the values of its records, and the notes that are only in memory.
+//! One share group: the values of its records, and its in-memory state.
 
 use super::ShareRecord;
 use crate::World;
@@ -59,7 +59,7 @@ pub(super) struct Known {
 }
 
 impl ShareGroup {
-    /// Returns the record that takes this one back.
+    /// Applies a record, and returns the record that undoes it.
     pub fn apply(&mut self, mut record: ShareRecord) -> ShareRecord {
         match &mut record {
             ShareRecord::Group(_, value) => *value = replace(&mut self.metadata, value.take()),
@@ -83,7 +83,7 @@ impl ShareGroup {
         record
     }
 
-    /// A member begins with its first record and ends with its last.
+    /// Changes a member, which exists while it has at least one record.
     fn change_member<T>(&mut self, member_id: &str, change: impl FnOnce(&mut Member) -> T) -> T {
         let member = self.members.entry(kept(member_id)).or_default();
         let before = change(member);

@@ -47,7 +47,7 @@ struct Plan {
     /// One for each member.
     seats: Vec<Seat>,
     processes: Vec<Process>,
-    /// The seats that had each task.
+    /// The indexes of the members that previously had each task.
     previous: BTreeMap<Task, Vec<usize>>,
 }
 
@@ -59,7 +59,7 @@ struct Seat {
 #[derive(Clone, Default)]
 struct Process {
     members: usize,
-    /// In the role [`Role::Active`], whatever role they have.
+    /// All tasks of the process, with their role normalized to [`Role::Active`].
     tasks: Tasks,
 }
 
@@ -83,9 +83,10 @@ impl Plan {
 
     fn assign_active(&mut self, mut tasks: Vec<Task>) {
         let Some(share) = tasks.len().checked_div(self.seats.len()) else { return };
-        // So many members get one task more than the share.
+        // This many members get one task more than `share`.
         let mut extra = tasks.len() % self.seats.len();
-        // A member that gives tasks up keeps equal partitions of different subtopologies together.
+        // Sort by partition, so that a member that gives up tasks keeps the same partition numbers across
+        // subtopologies.
         tasks.sort_by_key(|task| task.partition);
         for had_as in [Some(Role::Active), Some(Role::Standby), None] {
             if had_as.is_none() {
@@ -116,15 +117,15 @@ impl Plan {
         }
     }
 
-    /// Gives a task to the least loaded member that has fewer than `most`, and that had the task in a role if one is named.
-    /// Returns that member's number of tasks.
+    /// Gives a task to the least loaded member with fewer than `most` tasks. With `had_as`, only members that
+    /// previously had the task in that role qualify. Returns the member's new task count.
     fn give(&mut self, task: &Task, had_as: Option<Role>, most: usize) -> Option<usize> {
         let key = task.as_role(Role::Active);
         let load = |number: usize| {
             let seat = self.seats.get(number).filter(|seat| seat.tasks.len() < most)?;
             let process =
                 self.processes.get(seat.process).filter(|process| !process.tasks.contains(&key))?;
-            // Tasks for each member, with 20 bits of fraction.
+            // The process's tasks per member, in fixed point with 20 fractional bits.
             Some(((process.tasks.len() << 20) / process.members, seat.tasks.len(), number))
         };
         let (_, _, chosen) = match had_as {

@@ -1,6 +1,6 @@
-//! StreamsGroupHeartbeat: a member joins, tells which tasks it has, and learns which it shall have.
+//! StreamsGroupHeartbeat: a member joins, reports the tasks that it owns, and receives its assignment.
 //!
-//! A request is checked as a whole before the first record, so a refused one leaves no trace.
+//! The whole request is validated before the first record, so a rejected request has no effect.
 
 use super::reconcile::Current;
 use super::refusal::{JOINS, LEAVES, Refusal, check};
@@ -23,10 +23,10 @@ use headwater_protocol::messages::streams_group_records::{
 use headwater_types::Ticket;
 use std::sync::Arc;
 
-/// The answer to a member of a streams group, and the topics that the broker has to create in its name.
+/// The response to a member of a streams group, and the topics that the broker must create on the member's behalf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StreamsHeartbeatAnswer {
-    /// For the member. Its last status names the missing topics, if there are any.
+    /// The response for the member. Its last status names the missing topics, if there are any.
     pub response: StreamsGroupHeartbeatResponse,
     /// Repartition and changelog topics. A replication factor of 0 means the default.
     pub missing_topics: Vec<TopicInfo>,
@@ -40,10 +40,10 @@ impl From<StreamsGroupHeartbeatResponse> for StreamsHeartbeatAnswer {
 
 /// A heartbeat that has passed all checks.
 struct Admitted {
-    /// If the group has none yet.
+    /// The member's topology, if the group has none yet.
     new_topology: Option<StreamsGroupTopologyValue>,
     configured: Arc<Configured>,
-    /// The member's tasks, if it names them.
+    /// The member's tasks, if the request lists them.
     owned: Option<Tasks>,
 }
 
@@ -72,7 +72,7 @@ impl Groups {
         turn.reply(ticket, Response::StreamsGroupHeartbeat(Box::new(answer)));
     }
 
-    /// The streams group of a name; `None` if a member that joins may begin one.
+    /// The streams group with this id, or `None` if a joining member may create it.
     pub(super) fn find_streams_group(
         &self,
         group_id: &str,
@@ -198,7 +198,8 @@ impl Groups {
                 status::ASSIGNMENT_DELAYED,
                 "The assignment waits for more members, or for its interval.",
             ));
-            // A client gives missing source topics a few intervals, so those stay as they are.
+            // Shorten the interval only if the topology is ready, because a client waits just a few intervals for
+            // missing source topics.
             if configured.problem.is_none() {
                 response.heartbeat_interval_ms =
                     i32::try_from(delay_ms).unwrap_or(i32::MAX).min(settings.heartbeat_interval_ms);
@@ -231,7 +232,7 @@ impl Groups {
 }
 
 impl StreamsGroup {
-    /// The parts of an answer that the group's state gives.
+    /// The parts of the response that come from the group's state.
     fn answer(
         &self,
         request: &StreamsGroupHeartbeatRequest,
@@ -241,7 +242,7 @@ impl StreamsGroup {
     ) -> Option<StreamsGroupHeartbeatResponse> {
         let (member, metadata) = self.member(&request.member_id)?;
         let current = member.current();
-        // The member may have missed the last answer.
+        // The member may have missed the last response.
         let is_behind = request.member_epoch != current.epoch
             || owned.is_some_and(|owned| !owned.iter().eq(current.assigned.keys()));
         let tasks = |role: Option<Role>| {
@@ -297,7 +298,8 @@ fn owned_tasks(request: &StreamsGroupHeartbeatRequest) -> Option<Tasks> {
     )
 }
 
-/// The epoch before is as good as the newest if the member has only tasks that are its own, because an answer may be lost.
+/// The previous epoch is accepted too if the member owns only tasks that are assigned to it, because a response may
+/// have been lost.
 fn check_epoch(current: &Current, named: i32, owned: Option<&Tasks>) -> Result<(), Refusal> {
     let is_within =
         || owned.is_some_and(|owned| owned.iter().all(|task| current.assigned.contains_key(task)));

@@ -1,4 +1,5 @@
-//! The records that follow from a heartbeat or from silence: a new epoch, a new target, a member's step, its removal.
+//! Emits the records for a heartbeat or a timeout: epoch bumps, target assignments, reconciliation steps and member
+//! removals.
 
 use super::assignor::{Candidate, assign};
 use super::state::{member_tombstones, target_value};
@@ -48,7 +49,8 @@ impl Groups {
         }
     }
 
-    /// Makes the target of the group's epoch. Returns how long that has to wait, in ms.
+    /// Computes the target assignment for the group's epoch, unless it must be delayed. Returns the remaining delay in
+    /// ms.
     pub(super) fn assign_tasks(
         &mut self,
         turn: &mut Turn<'_>,
@@ -102,7 +104,7 @@ impl Groups {
         0
     }
 
-    /// Takes a member's next step, and renews its session. Returns whether it has other tasks now.
+    /// Runs a member's next reconciliation step, and renews its session. Returns whether its assigned tasks changed.
     pub(super) fn reconcile_tasks(
         &mut self,
         turn: &mut Turn<'_>,
@@ -134,7 +136,7 @@ impl Groups {
         has_other_tasks
     }
 
-    /// Takes members out. The next heartbeat of another member shares their tasks.
+    /// Removes members. The next heartbeat of another member reassigns their tasks.
     pub(super) fn remove_streams_members(
         &mut self,
         turn: &mut Turn<'_>,
@@ -152,7 +154,7 @@ impl Groups {
         turn.emit(self, Record::StreamsGroupMetadata(group_key(group_id), Some(metadata)));
     }
 
-    /// A member may have been silent for too long, or be late with its revocation.
+    /// Handles the group's timer: removes members that missed their session or revocation deadline.
     pub(crate) fn streams_timer(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.streams(group_id) else { return };
         let (mut sweep, mut gone) = (Sweep::default(), Vec::new());
@@ -178,7 +180,7 @@ impl Groups {
         }
     }
 
-    /// After loading, and after a failed write: the deadlines follow the records.
+    /// Rebuilds the members' deadlines from their records, after loading or a failed write.
     pub(crate) fn arm_streams_group(&mut self, now: Now, world: &dyn World, group_id: &Str) {
         let Some(group) = self.streams(group_id) else { return };
         let session_ms =

@@ -43,10 +43,10 @@ impl Groups {
         }
     }
 
-    /// Puts a record of a streams group into force, and returns the one that takes it back.
+    /// Applies a streams group record, and returns the record that undoes it.
     pub(crate) fn apply_streams(&mut self, mut record: Record) -> Record {
         let Some(group_id) = record.streams_group().cloned() else { return record };
-        // The group begins with its first record, and ends with its last.
+        // The group exists while it has at least one record.
         let known = self.streams_mut(&group_id).map(mem::take);
         let was_known = known.is_some();
         let mut group = known.unwrap_or_default();
@@ -63,7 +63,8 @@ impl Groups {
         record
     }
 
-    /// A write has failed. Members that it had taken out are back, and the groups look at their topics again.
+    /// Handles a failed write: re-arms the deadlines of the affected groups, including those of members that the
+    /// rollback restored.
     pub(crate) fn streams_groups_reverted(
         &mut self,
         now: Now,
@@ -75,7 +76,7 @@ impl Groups {
         }
     }
 
-    /// Each group looks at its topics when it next hears from a member.
+    /// Makes each group recheck its topics at its next heartbeat.
     pub(crate) fn streams_groups_topics_changed(&mut self) {
         for group in self.groups.values_mut() {
             if let Members::Streams(group) = &mut group.members {
@@ -86,7 +87,7 @@ impl Groups {
 }
 
 impl Record {
-    /// The streams group that the record is about, if it is.
+    /// The group id, if this is a streams group record.
     fn streams_group(&self) -> Option<&Str> {
         match self {
             Record::StreamsGroupMetadata(key, _)

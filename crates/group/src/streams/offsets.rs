@@ -1,4 +1,4 @@
-//! The checks of those who commit and fetch the offsets of a streams group.
+//! Validates the sender of an offset commit or fetch in a streams group.
 
 use super::StreamsGroup;
 use super::tasks::{Role, Task};
@@ -7,15 +7,15 @@ use headwater_protocol::messages::offset_commit::OffsetCommitRequest;
 use headwater_types::ErrorCode;
 
 impl StreamsGroup {
-    /// Checks that the sender may commit all that the request names. A member that has not seen its newest epoch may commit
-    /// for the tasks that it has had since the epoch that it names.
+    /// Checks that the sender may commit all partitions in the request. A member with a stale epoch may commit for the
+    /// tasks that it has owned since that epoch.
     pub(crate) fn check_commit(
         &self,
         request: &OffsetCommitRequest,
         api_version: i16,
     ) -> Result<(), ErrorCode> {
         let named = request.generation_id_or_member_epoch;
-        // An administrator.
+        // An admin client may commit while the group is empty.
         if named < 0 && self.is_empty() {
             return Ok(());
         }
@@ -42,7 +42,7 @@ impl StreamsGroup {
             .ok_or(ErrorCode::StaleMemberEpoch)
     }
 
-    /// Checks that a member is in its epoch. A sender that names no member may fetch.
+    /// Checks that the member sends its current epoch. A request without member id and epoch is always allowed.
     pub(crate) fn check_fetch(&self, member_id: Option<&str>, epoch: i32) -> Result<(), ErrorCode> {
         if member_id.is_none() && epoch < 0 {
             return Ok(());

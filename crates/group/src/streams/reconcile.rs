@@ -1,10 +1,10 @@
-//! A member's way to its target: it revokes first, and gets a task only when no other member is in the way.
+//! Reconciliation: a member revokes first, and gets a task only when no other member blocks it.
 
 use super::state::StreamsGroup;
 use super::tasks::{Held, Role, Task, Tasks, active_to_record, from_record, to_record};
 use headwater_protocol::messages::streams_group_records::StreamsGroupCurrentMemberAssignmentValue;
 
-/// Kafka's numbers for where a member stands.
+/// Kafka's codes for a member's reconciliation state.
 const STABLE: i8 = 1;
 const UNREVOKED_TASKS: i8 = 2;
 const UNRELEASED_TASKS: i8 = 3;
@@ -16,7 +16,7 @@ pub(super) struct Current {
     pub previous_epoch: i32,
     state: i8,
     pub assigned: Held,
-    /// It has these until a heartbeat says otherwise.
+    /// The tasks that the member must revoke. It owns them until a heartbeat confirms the revocation.
     pub revoking: Held,
 }
 
@@ -69,7 +69,8 @@ impl Current {
 }
 
 impl StreamsGroup {
-    /// The next step of a member that says that it has `owned`, if it says so. `None` if there is none now.
+    /// The member's assignment after its next step, or `None` if no step is possible now. `owned` has the tasks that it
+    /// reports, if any.
     pub(super) fn next_step(&self, member_id: &str, owned: Option<&Tasks>) -> Option<Current> {
         let ((member, metadata), target_epoch) = (self.member(member_id)?, self.assignment_epoch());
         let current = member.current();
@@ -108,8 +109,8 @@ impl StreamsGroup {
         .filter(|next| next != current)
     }
 
-    /// Whether another member keeps a member from a task. A task is active once, and the threads of a process share its
-    /// folder of state.
+    /// Whether another member blocks this member from getting a task. A task has only one active owner, and the threads
+    /// of a process share the task's state directory.
     fn is_in_the_way(&self, member_id: &str, process_id: &str, task: &Task) -> bool {
         let (active, standby) = (task.as_role(Role::Active), task.as_role(Role::Standby));
         self.members().filter(|(id, ..)| *id != member_id).any(|(_, other, metadata)| {

@@ -1,4 +1,4 @@
-//! The reasons why a heartbeat changes nothing, and the checks of a request by itself.
+//! The reasons for rejecting a heartbeat, and the request checks that need no group state.
 
 use super::topology::{ID_BYTES_MAX, TASKS_MAX};
 use headwater_protocol::messages::streams_group_heartbeat::{
@@ -52,7 +52,7 @@ impl Refusal {
     }
 }
 
-/// Checks a request by itself.
+/// Validates the parts of a request that do not depend on the group's state.
 pub(super) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Refusal> {
     let blank = |text: &str| text.trim().is_empty();
     let joins = request.member_epoch == JOINS;

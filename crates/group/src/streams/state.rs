@@ -1,4 +1,4 @@
-//! A streams group as its records have it. They may come in any order, because compaction leaves gaps.
+//! A streams group's state, built from its records. They may come in any order, because compaction leaves gaps.
 
 use super::reconcile::Current;
 use super::tasks::{Role, Tasks, from_record, to_record};
@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::mem;
 use std::sync::Arc;
 
-/// The epoch of a group without records. A member in epoch 0 would be one that joins.
+/// The epoch of a group without records. It is not 0, because member epoch 0 means joining.
 const FIRST_EPOCH: i32 = 1;
 
 /// One group of KIP-1071.
@@ -30,24 +30,24 @@ pub(crate) struct StreamsGroup {
     pub(super) soft: Soft,
 }
 
-/// The state that only memory has.
+/// State that is only in memory.
 #[derive(Debug, Default)]
 pub(super) struct Soft {
-    /// The topology with the topics as they are; `None` if these may have changed.
+    /// The topology resolved against the current topics. `None` if the topics may have changed.
     pub configured: Option<Arc<Configured>>,
     /// Before this time of the monotonic clock the group waits for more members.
     pub delayed_until_ms: u64,
     /// The member that has asked all to shut down. The request stands until the group is empty.
     pub shutdown_by: Option<Str>,
-    /// Changes whenever the tasks behind an endpoint do. It begins at the wall clock, so that it differs from the one that
-    /// members know from an earlier coordinator.
+    /// Changes whenever an endpoint's tasks change. It is seeded from the wall clock, so that it differs from the value
+    /// that members got from an earlier coordinator.
     pub endpoints_epoch: Option<i32>,
 }
 
 /// The three records of one member.
 #[derive(Debug, Default)]
 pub(crate) struct Member {
-    /// Only with this it is a member.
+    /// An entry without this record is not a member.
     metadata: Option<StreamsGroupMemberMetadataValue>,
     target: Option<Tasks>,
     current: Option<Current>,
@@ -55,7 +55,7 @@ pub(crate) struct Member {
 }
 
 impl StreamsGroup {
-    /// Puts the value of a record into force, and leaves the value before in the record.
+    /// Applies a record, and leaves the previous value in `record`.
     pub(super) fn exchange(&mut self, record: &mut Record) {
         match record {
             Record::StreamsGroupMetadata(_, value) => mem::swap(&mut self.metadata, value),
@@ -113,12 +113,12 @@ impl StreamsGroup {
             && self.members.is_empty()
     }
 
-    /// Grows whenever a new target is needed.
+    /// The group epoch, which increases whenever a new target assignment is needed.
     pub(super) fn epoch(&self) -> i32 {
         self.metadata.as_ref().map_or(FIRST_EPOCH, |metadata| metadata.epoch)
     }
 
-    /// The epoch for which there is a target.
+    /// The group epoch of the latest target assignment.
     pub(super) fn assignment_epoch(&self) -> i32 {
         self.target.as_ref().map_or(FIRST_EPOCH, |target| target.assignment_epoch)
     }
@@ -189,7 +189,7 @@ impl StreamsGroup {
 }
 
 impl Member {
-    /// The tasks that it shall have; `None` before that was decided.
+    /// The member's target tasks, or `None` if it has no target yet.
     pub(super) fn target(&self) -> Option<&Tasks> {
         self.target.as_ref()
     }

@@ -5,7 +5,7 @@ use headwater_protocol::messages::streams_group_records::TaskIds;
 use headwater_protocol::wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How a member has a task.
+/// A member's role for a task.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Role {
     /// It processes the task's records.
@@ -59,7 +59,7 @@ pub(super) fn by_subtopology<'a>(
     all.into_iter()
 }
 
-/// The tasks of a record. One without an epoch may be as new as `epoch`.
+/// The tasks in a record. A task without a stored epoch gets `epoch`, the latest possible one.
 pub(super) fn from_record(active: &[TaskIds], standby: &[TaskIds], epoch: i32) -> Held {
     let mut held = Held::new();
     for (role, all) in [(Role::Active, active), (Role::Standby, standby)] {
@@ -72,14 +72,14 @@ pub(super) fn from_record(active: &[TaskIds], standby: &[TaskIds], epoch: i32) -
     held
 }
 
-/// Tasks as a record has them, without epochs.
+/// Converts tasks to the record format, without epochs.
 pub(super) fn to_record<'a>(role: Role, tasks: impl IntoIterator<Item = &'a Task>) -> Vec<TaskIds> {
     let ids =
         |(subtopology_id, partitions)| TaskIds { subtopology_id, partitions, ..Default::default() };
     by_subtopology(role, tasks).map(ids).collect()
 }
 
-/// The active tasks as a record has them, with their epochs.
+/// Converts the active tasks to the record format, with their epochs.
 pub(super) fn active_to_record(held: &Held) -> Vec<TaskIds> {
     let mut all = to_record(Role::Active, held.keys());
     // Active tasks come first.

@@ -1,4 +1,4 @@
-//! A topology meets the topics of the cluster: how many partitions its internal topics need, and which tasks it has.
+//! Resolves a topology against the cluster's topics, to find its tasks and the partition counts of its internal topics.
 
 use super::assignor::TaskCount;
 use super::refusal::Refusal;
@@ -12,22 +12,24 @@ use headwater_protocol::messages::streams_group_records::{
 use headwater_protocol::wire::Str;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Subtopologies of one group. The other groups of the partition wait while the counts of partitions are found.
+/// The maximum number of subtopologies per group. The partition's other groups wait while the partition counts are
+/// computed.
 const SUBTOPOLOGIES_MAX: usize = 1_000;
 
-/// Topics and members of copartition groups that a topology names, each time counted.
+/// The maximum number of topic references in a topology, including repeats and those in copartition groups.
 const MENTIONS_MAX: usize = 10_000;
 
-/// Tasks of one group.
+/// The maximum number of tasks per group.
 pub(super) const TASKS_MAX: usize = 50_000;
 
-/// Bytes of a subtopology's id, because each comparison of two tasks reads it. Kafka Streams uses small numbers.
+/// The maximum length of a subtopology id, because every task comparison reads it. Kafka Streams uses small numbers as
+/// ids.
 pub(super) const ID_BYTES_MAX: usize = 255;
 
-/// Topics that a status names.
+/// The maximum number of topics that a status message lists.
 const NAMED_MAX: usize = 3;
 
-/// Kafka's numbers for the statuses that a member is told.
+/// Kafka's status codes in a heartbeat response.
 pub(super) mod status {
     pub const STALE_TOPOLOGY: i8 = 0;
     pub const MISSING_SOURCE_TOPICS: i8 = 1;
@@ -42,13 +44,13 @@ pub(super) mod status {
     }
 }
 
-/// A topology with the topics as they are.
+/// A topology resolved against the current topics.
 #[derive(Debug, Default)]
 pub(super) struct Configured {
     pub metadata_hash: i64,
     /// The reason why the group is not ready.
     pub problem: Option<wire::Status>,
-    /// Empty unless it is ready.
+    /// Empty unless the group is ready.
     pub tasks: Vec<TaskCount>,
     /// Internal topics that have to be created, with their numbers of partitions.
     pub missing: Vec<TopicInfo>,
@@ -56,7 +58,7 @@ pub(super) struct Configured {
 
 /// Why a topology has no tasks.
 enum Problem {
-    /// Other topics would cure it.
+    /// A change to the cluster's topics can fix it.
     NotReady(wire::Status),
     Refused(Refusal),
 }
@@ -153,7 +155,8 @@ fn parse_subtopology(one: &wire::Subtopology) -> Subtopology {
     }
 }
 
-/// Copies of configs or tags. The first of equal keys counts, because Apache Kafka cannot load a record with both.
+/// Copies configs or tags. If a key repeats, the first one wins, because Apache Kafka cannot load a record with
+/// duplicates.
 pub(super) fn parse_pairs(pairs: &[wire::KeyValue]) -> Vec<KeyValue> {
     let mut seen = BTreeSet::new();
     pairs
@@ -171,7 +174,7 @@ pub(super) fn is_same(one: &StreamsGroupTopologyValue, other: &StreamsGroupTopol
     one.epoch == other.epoch && by_id(one) == by_id(other)
 }
 
-/// Holds a topology against the topics of the cluster.
+/// Resolves a topology against the cluster's topics.
 pub(super) fn configure(
     topology: &StreamsGroupTopologyValue,
     world: &dyn World,
@@ -194,7 +197,7 @@ pub(super) fn configure(
 struct Counts<'a> {
     all: &'a [Subtopology],
     world: &'a dyn World,
-    /// Those that the internal topics need.
+    /// The partition counts that the internal topics need.
     decided: BTreeMap<&'a Str, i32>,
 }
 
@@ -244,7 +247,7 @@ impl<'a> Counts<'a> {
         })
     }
 
-    /// A topic that exists counts as it is.
+    /// A topic's actual partition count if it exists, otherwise the computed one.
     fn count(&self, name: &Str) -> Option<i32> {
         self.world
             .topic(name)
@@ -252,7 +255,8 @@ impl<'a> Counts<'a> {
             .or_else(|| self.decided.get(name).copied())
     }
 
-    /// A repartition topic without a number of its own gets that of the widest source of the subtopology that writes it.
+    /// A repartition topic without a fixed partition count gets the largest count among the sources of the subtopology
+    /// that writes it.
     fn decide_repartition_topics(&mut self) -> Result<(), Problem> {
         let read = || self.all.iter().flat_map(|one| &one.repartition_source_topics);
         self.decided.extend(
@@ -296,7 +300,8 @@ impl<'a> Counts<'a> {
         }
     }
 
-    /// Topics that are joined need equal numbers. Repartition topics without a number of their own follow the others.
+    /// Copartitioned topics need equal partition counts. Repartition topics without a fixed count take that of the
+    /// others.
     fn copartition(
         &mut self,
         one: &'a Subtopology,

@@ -1,4 +1,4 @@
-//! What becomes of a group when its log fails it, or its coordinator.
+//! Groups under failed appends and coordinator failovers.
 
 use super::members::joining;
 use super::offsets::{committing, fetching, offset_of};

@@ -1,4 +1,4 @@
-//! Classic groups and committed offsets, told as scripts and as random histories.
+//! Scripted and randomized tests of classic groups and committed offsets.
 
 #![allow(
     clippy::expect_used,
@@ -21,7 +21,7 @@ mod records;
 
 use harness::{Cluster, Coordinator};
 
-/// The coordinator of a single broker: what it writes is committed at once. New groups do not wait.
+/// The coordinator of a single broker. Its writes commit at once, and new groups have no initial rebalance delay.
 fn alone() -> Coordinator {
     let mut cluster = Cluster::default();
     cluster.settings.group_initial_rebalance_delay_ms = 0;

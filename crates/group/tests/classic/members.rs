@@ -1,4 +1,4 @@
-//! The classic protocol, told as scripts.
+//! Scripted tests of the classic protocol.
 
 use super::admin::list;
 use crate::alone;
@@ -83,7 +83,7 @@ impl Coordinator {
         }
     }
 
-    /// What a heartbeat comes to.
+    /// Sends a heartbeat, and returns its error code.
     fn beat(&mut self, member_id: &str, generation_id: i32) -> ErrorCode {
         let request = HeartbeatRequest {
             group_id: "g".into(),
@@ -97,7 +97,7 @@ impl Coordinator {
         }
     }
 
-    /// What leaving comes to for each of the members, given by id and instance.
+    /// Sends a LeaveGroup for members given by member id and instance id, and returns their error codes.
     fn leave(&mut self, members: &[(&str, Option<&str>)]) -> Vec<i16> {
         let members = members.iter().map(|(member_id, instance)| MemberIdentity {
             member_id: (*member_id).into(),
@@ -403,7 +403,7 @@ fn a_static_leader_that_comes_back_is_told_not_to_assign() {
         assert_eq!(back.skip_assignment, skips);
         assert_eq!(back.leader == back.member_id, leads, "version {api_version}");
         assert_eq!(back.members.len(), usize::from(leads));
-        // The log knows the new id: so does the next coordinator.
+        // The new id is in the log, so the next coordinator knows it.
         coordinator.fail_over(0);
         assert_eq!(coordinator.beat(&back.member_id, 1), ErrorCode::None);
     }

@@ -1,5 +1,4 @@
-//! Requests without sense, from clients that know the names of groups and members: nothing panics, and
-//! everybody gets one answer.
+//! Random requests with real group and member ids. Nothing may panic, and every request gets exactly one response.
 
 use crate::Random;
 use crate::harness::{Cluster, Coordinator};
@@ -18,7 +17,7 @@ use headwater_protocol::messages::sync_group::SyncGroupRequest;
 use headwater_protocol::wire::{Reader, Str};
 use headwater_types::ErrorCode;
 
-/// What a hostile client may have heard of.
+/// The ids that a hostile client may have learned.
 struct Known {
     random: Random,
     members: Vec<Str>,
@@ -44,7 +43,7 @@ impl Known {
         self.members.get(place).cloned().unwrap_or_default()
     }
 
-    /// Generations and epochs near those that are.
+    /// A random generation or epoch close to the real ones.
     fn generation(&mut self) -> i32 {
         self.random.below(8) as i32 - 2
     }

@@ -1,4 +1,4 @@
-//! Committed offsets: who may commit, what is told, what grows old.
+//! Committed offsets: validation, fetching and expiry.
 
 use super::admin::list;
 use crate::alone;
@@ -70,7 +70,7 @@ fn fetching_of(group: &str, topic_id: TopicId) -> Api {
     })
 }
 
-/// The offset in the answer to [`fetching`].
+/// The offset in the response to [`fetching`].
 pub fn offset_of(response: Option<Response>) -> i64 {
     match response {
         Some(Response::OffsetFetch(it)) => it.groups[0].topics[0].partitions[0].committed_offset,
@@ -239,7 +239,7 @@ fn offsets_of_a_group_without_members_grow_old() {
 fn offsets_of_members_grow_old_when_the_members_have_gone() {
     let (mut coordinator, member) = Coordinator::with_one_member();
     coordinator.ask(committing("g", &member.member_id, 1, 5));
-    // The member dies; from then on it counts, not from the commit.
+    // The member dies. Retention counts from then, not from the commit.
     coordinator.pass(7 * DAY_MS);
     assert_eq!(offset_of(Some(coordinator.ask(fetching("g")))), 5);
     coordinator.fail_over(0);
@@ -247,7 +247,7 @@ fn offsets_of_members_grow_old_when_the_members_have_gone() {
     assert_eq!(offset_of(Some(coordinator.ask(fetching("g")))), -1);
 }
 
-/// Commits partitions of `orders` one by one: the log would not take them all at once.
+/// Commits partitions of `orders` one by one, because they would not fit into one batch.
 fn commit_many(coordinator: &mut Coordinator, group: &str, partitions: i32) {
     for partition_index in 0..partitions {
         let mut request = commit_of(group, "", -1, 5, Uuid::ZERO, None);

@@ -1,5 +1,5 @@
-//! Random histories: members join, leave, die, lag and repeat themselves, while the log refuses
-//! writes and coordinators fail with whatever was not committed. A seed replays exactly.
+//! Random histories: members join, leave, die, lag and resend requests, while appends fail and coordinator failovers
+//! lose uncommitted records. A seed replays exactly.
 
 use super::offsets::{committing, fetching, offset_of};
 use crate::harness::Coordinator;
@@ -18,11 +18,11 @@ const CLIENTS: usize = 5;
 
 const STEPS: usize = 600;
 
-/// How long a group may take to settle once all is well: a dead member's session and a rebalance,
-/// and some for answers that were lost.
+/// How long a group may take to settle after the faults stop: a dead member's session, a rebalance, and some time for
+/// lost responses.
 const SETTLES_IN_S: u64 = 150;
 
-/// Where a consumer stands, and what it waits for.
+/// A consumer's state, with the request that it waits for.
 enum Phase {
     Out,
     Joining(Ticket),
@@ -37,7 +37,7 @@ struct Client {
     owned: Vec<u8>,
     phase: Phase,
     alive: bool,
-    /// It commits what it has read and hears nothing: somebody holds up its main thread.
+    /// The client's main thread is stalled: it still commits offsets, but handles no group responses.
     deaf: bool,
 }
 
@@ -47,12 +47,12 @@ struct History {
     clients: Vec<Client>,
     /// Requests that may arrive a second time while this coordinator lives.
     sent: Vec<Api>,
-    /// Who was given a partition in a generation.
+    /// The owner of each partition in each generation.
     owners: BTreeMap<(i32, u8), usize>,
-    /// The newest generation in which somebody learned an assignment.
+    /// The newest generation in which a client received an assignment.
     newest: i32,
-    /// Commits under way, and the greatest offset of those that were confirmed. Each commit is of a
-    /// greater offset than the one before.
+    /// The commits in flight. `confirmed` is the highest acknowledged offset. Each commit has a higher offset than the
+    /// one before.
     commits: Vec<(Ticket, i64, i32)>,
     offset: i64,
     confirmed: i64,
@@ -167,7 +167,7 @@ impl History {
         Phase::Syncing(self.send(Api::SyncGroup(request)))
     }
 
-    /// Back to the start, as a consumer does: with its member id, if that is not what is wrong.
+    /// Rejoins after an error, as a consumer does. The client keeps its member id unless the error rejects that id.
     fn refused(&mut self, number: usize, error_code: i16) -> Phase {
         let client = &mut self.clients[number];
         client.owned.clear();
@@ -206,7 +206,7 @@ impl History {
         self.commits.push((ticket, self.offset, if generation < newest { newest } else { 0 }));
     }
 
-    /// Invariant: nobody's commit counts once a later generation was assigned.
+    /// Invariant: no commit is accepted once a later generation has its assignment.
     fn hear_of_commits(&mut self) {
         let coordinator = &mut self.coordinator;
         let confirmed = &mut self.confirmed;
@@ -223,13 +223,13 @@ impl History {
         });
     }
 
-    /// Something happens that should not.
+    /// Injects a random fault.
     fn disturb(&mut self) {
         let number = self.random.below(CLIENTS);
         match self.random.below(13) {
             0 => self.clients[number].alive = false,
             1 | 2 => {
-                // A process starts anew and knows nothing.
+                // The process restarts and loses its state.
                 let client = &mut self.clients[number];
                 client.alive = true;
                 client.deaf = false;
@@ -295,8 +295,8 @@ impl History {
         history.settle();
     }
 
-    /// Invariants: left alone, the group comes to rest with every partition owned; what was confirmed
-    /// is there; and nobody waits for ever.
+    /// Invariants: without faults the group stabilizes with every partition owned, acknowledged offsets survive, and no
+    /// request waits forever.
     fn settle(&mut self) {
         self.coordinator.commits_at_once = true;
         self.coordinator.append_error = None;
@@ -322,7 +322,7 @@ impl History {
         assert_eq!(generations.len(), 1, "one generation: {generations:?}");
         let read = self.coordinator.ask(fetching("g"));
         assert!(offset_of(Some(read)) >= self.confirmed, "a confirmed offset was lost");
-        // Whoever was still to come has had its time by then.
+        // Let all remaining timeouts expire.
         self.coordinator.pass(600_000);
         assert_eq!(self.coordinator.waiting(), 0, "somebody was never answered");
     }

@@ -1,4 +1,4 @@
-//! Records against those of Apache Kafka 4.3.1.
+//! Compares our records with those of Apache Kafka 4.3.1.
 
 use super::admin::list;
 use super::offsets::{committing, fetching, offset_of};
@@ -38,7 +38,7 @@ fn what_kafka_writes_today_is_written_the_same() {
         let read = decode(&record).expect("a record of ours");
         assert_eq!(read.encode().expect("written"), record, "{read:?}");
     }
-    // Of the others those versions that are written.
+    // Of the other samples, only the versions that we write come out unchanged.
     let same = records(EVERY_RECORD).filter(|record| {
         decode(record).is_some_and(|read| read.encode().expect("written") == *record)
     });

@@ -13,7 +13,7 @@ use headwater_protocol::messages::leave_group::{LeaveGroupRequest, MemberIdentit
 use headwater_protocol::messages::sync_group::SyncGroupRequest;
 use headwater_protocol::wire::{Reader, Writer};
 
-/// What a consumer says in its JoinGroup.
+/// Builds a consumer's JoinGroup request.
 pub fn join(member: &str, topics: &[&str], has: &Partitions) -> JoinGroupRequest {
     let owned = has.iter().map(|(topic, partitions)| SubscribedTopicPartition {
         topic: topic.as_str().into(),
@@ -67,7 +67,7 @@ impl Coordinator {
         answer
     }
 
-    /// What the member has, or why it is not told.
+    /// Sends a SyncGroup, and returns the member's assignment or the error.
     pub fn sync(&mut self, request: SyncGroupRequest) -> Result<Partitions, ErrorCode> {
         let Response::SyncGroup(answer) = self.ask(Api::SyncGroup(request)) else { panic!() };
         match ErrorCode::from_code(answer.error_code).unwrap() {
@@ -121,7 +121,7 @@ fn a_classic_member_gets_its_share() {
 fn a_classic_member_gives_up_before_it_goes_on() {
     let mut coordinator = mixed();
     let has = coordinator.sync(sync("old", 2)).unwrap();
-    // Another member wants a third of three partitions: nobody has more than one. Then of two.
+    // The other member switches to a new topic, which bumps the group epoch.
     coordinator.cluster.put_topic("b", 3);
     let more = ConsumerGroupHeartbeatRequest {
         subscribed_topic_names: Some(vec!["b".into()]),
@@ -133,7 +133,7 @@ fn a_classic_member_gives_up_before_it_goes_on() {
     assert!(coordinator.sync(sync("old", joined.generation_id)).is_ok());
     assert_eq!(joined.generation_id, 3);
 
-    // It reads another topic now, and says what it still has of the first.
+    // The classic member switches topics too, and reports the partitions that it still owns of the old one.
     let joined = coordinator.join(join("old", &["b"], &has));
     assert_eq!(joined.generation_id, 3, "it has not given it up");
     assert_eq!(coordinator.sync(sync("old", 3)), Ok(Partitions::new()));
@@ -183,7 +183,7 @@ fn a_classic_member_must_do_as_it_is_told() {
     coordinator.pass(6_000);
     assert_eq!(coordinator.classic_heartbeat("old", 2), ErrorCode::UnknownMemberId);
 
-    // It is told to join again, and only sends heartbeats.
+    // The member should rejoin, but only sends heartbeats.
     let generation = coordinator.join(quick).generation_id;
     coordinator.sync(sync("old", generation)).unwrap();
     coordinator.beat(joining("newer", &["a"]));

@@ -1,8 +1,8 @@
-//! Members of both protocols come, go and die, answers get lost, coordinators fail and forget what was
-//! not committed. At no time has a partition two owners, and once there is quiet, every partition has
-//! one within a bounded time.
+//! Members of both protocols join, leave and die, responses get lost, and coordinator failovers lose uncommitted
+//! records. A partition never has two owners, and once the faults stop, every partition gets an owner within a bounded
+//! time.
 //!
-//! One seed makes one run; the last one that a failing test names is the one to look into.
+//! Each seed gives one run. If the test fails, the last printed seed is the failing one.
 
 use super::classic_members::{join, read_assignment, sync};
 use super::*;
@@ -17,17 +17,17 @@ use headwater_protocol::wire::{Reader, Writer};
 use headwater_types::Ticket;
 use std::collections::BTreeSet;
 
-/// How long a run is unquiet.
+/// How long a run injects faults.
 const TROUBLE_MS: u64 = 300_000;
 
-/// Within what time a quiet group must have settled: dead members' sessions end after 45 s at most,
-/// a rebalance timeout is 60 s, and then each step takes a heartbeat.
+/// How soon a group must settle after the faults stop: dead members' sessions expire within 45 s, a rebalance timeout
+/// is 60 s, and then each step takes a heartbeat.
 const SETTLED_MS: u64 = 180_000;
 
-/// Whoever has no answer for so long asks again.
+/// A member retries if it gets no response for this long.
 const PATIENCE_MS: u64 = 2_000;
 
-/// What a member has: topic and partition.
+/// The partitions that a member owns, as topic and index.
 type Has = BTreeSet<(String, i32)>;
 
 struct Random(u64);
@@ -47,7 +47,7 @@ impl Random {
     }
 }
 
-/// What a member does next.
+/// A member's next request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
     Join,
@@ -66,15 +66,15 @@ struct Member {
     has: Has,
     next: Next,
     next_ms: u64,
-    /// Where it waits for an answer, and since when.
+    /// Its request in flight, and the time when it was sent.
     asked: Option<(Ticket, u64)>,
-    /// It may have missed something, and tells everything.
+    /// Whether it may have missed a response, and must send a full request.
     unsure: bool,
-    /// What it last told that it has.
+    /// The owned partitions that it last reported.
     told: Option<Has>,
-    /// When the question was sent that was answered last: its session lasts from then.
+    /// When it sent the last request that got a response. Its session counts from then.
     heard_ms: u64,
-    /// What it gives the others, as the leader of a classic group.
+    /// The assignments that it computed as the leader of a classic group.
     assignments: Vec<SyncGroupRequestAssignment>,
 }
 
@@ -160,7 +160,7 @@ impl Run {
         });
     }
 
-    /// Some time passes, somebody asks, somebody is answered.
+    /// Advances the time, and lets each member handle a response and send a request.
     fn step(&mut self) {
         let pass_ms = 1 + self.random.below(500);
         self.coordinator.pass(pass_ms);
@@ -199,7 +199,8 @@ impl Run {
             }),
             (false, _) => Api::ConsumerGroupHeartbeat(self.report(member)),
         };
-        // A request may come twice: the answer to the first is lost then. Who sends one again says all.
+        // Sometimes send a request twice, and lose the first response. Only full requests are duplicated, because a
+        // retry is always a full request.
         let says_all = member.is_classic || member.unsure || member.epoch == 0;
         if says_all && !self.is_quiet && self.random.one_in(10) {
             self.coordinator.send(api.clone());
@@ -239,7 +240,7 @@ impl Run {
         let Some((ticket, since_ms)) = member.asked else { return };
         let now_ms = self.coordinator.now_ms();
         let Some(answer) = self.coordinator.answer(ticket) else {
-            // Joining may take as long as the others need.
+            // A JoinGroup may have to wait for the other members.
             let patience_ms = if member.next == Next::Join { 70_000 } else { PATIENCE_MS };
             if now_ms - since_ms > patience_ms {
                 member.asked = None;
@@ -305,7 +306,7 @@ impl Run {
         }
     }
 
-    /// Whether a classic member can go on. Else it joins again.
+    /// Handles a classic member's error code. Returns whether the member can continue; after most errors it rejoins.
     fn proceeds(&self, member: &mut Member, error_code: i16) -> bool {
         let error = ErrorCode::from_code(error_code).unwrap();
         match error {
@@ -334,7 +335,7 @@ impl Run {
         member.assignments = self.lead(&answer);
     }
 
-    /// Deals out what the members of a classic group read.
+    /// Computes the assignment, as the leader of a classic group.
     fn lead(&self, answer: &JoinGroupResponse) -> Vec<SyncGroupRequestAssignment> {
         let reads = |metadata: &bytes::Bytes| -> Vec<String> {
             let mut reader = Reader::new(metadata.clone());
@@ -378,7 +379,7 @@ impl Run {
         dealt.into_iter().map(assignment).collect()
     }
 
-    /// No partition has two owners whose sessions last.
+    /// Checks that no partition has two owners with live sessions.
     fn check_owners(&self) {
         let now_ms = self.coordinator.now_ms();
         let mut owners: BTreeMap<&(String, i32), &Member> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! Members that join, report and leave, one request at a time.
+//! Members that join, send heartbeats and leave, one request at a time.
 
 use super::*;
 
@@ -33,7 +33,7 @@ fn partitions_go_from_hand_to_hand() {
     assert_eq!(coordinator.beat(joining("m2", &["a"])), (2, Some(Partitions::new())));
     assert_eq!(coordinator.state(), "Reconciling");
 
-    // The first member is told to give one up, and stays in its epoch until it has.
+    // The first member must revoke one partition, and keeps its epoch until it has done so.
     let (epoch, kept) = coordinator.beat(alive("m1", 1));
     let kept = kept.unwrap();
     assert_eq!((epoch, kept["a"].len()), (1, 1));
@@ -57,7 +57,7 @@ fn an_answer_may_be_lost() {
     let all = partitions(&[("a", &[0, 1])]);
     assert_eq!(coordinator.beat(joining("m1", &["a"])), (1, Some(all)), "joining, again");
 
-    // Another topic brings the next epoch. The member does not learn of it, and names the last one.
+    // Subscribing to another topic bumps the epoch. The member misses the response, and sends its previous epoch.
     let more = ["a".into(), "b".into()].to_vec();
     coordinator.cluster.put_topic("b", 1);
     let news =
@@ -74,7 +74,7 @@ fn an_answer_may_be_lost() {
     let all = partitions(&[("a", &[0, 1]), ("b", &[0])]);
     assert_eq!((epoch, told), (2, Some(all)), "who tells everything is told everything");
 
-    // Not if it has what it should not have, or does not say.
+    // The previous epoch is fenced if the member owns an unassigned partition, or does not report its partitions.
     again.topic_partitions = Some(vec![TopicPartitions {
         topic_id: coordinator.cluster.id_of("a"),
         partitions: vec![7],

@@ -35,7 +35,7 @@ fn partitions(of: &[(&str, &[i32])]) -> Partitions {
     of.iter().map(|(topic, partitions)| ((*topic).to_owned(), partitions.to_vec())).collect()
 }
 
-/// A heartbeat that says nothing but that the member is there.
+/// A heartbeat with no optional fields.
 fn alive(member: &str, epoch: i32) -> ConsumerGroupHeartbeatRequest {
     ConsumerGroupHeartbeatRequest {
         group_id: "group".into(),
@@ -66,7 +66,7 @@ impl Coordinator {
         }
     }
 
-    /// A heartbeat that is not refused: the epoch and, where told, what the member has.
+    /// Sends a heartbeat that must succeed. Returns the epoch, and the assignment if the response has one.
     fn beat(&mut self, request: ConsumerGroupHeartbeatRequest) -> (i32, Option<Partitions>) {
         let answer = self.heartbeat(request);
         assert_eq!((answer.error_code, answer.error_message), (0, None));
@@ -75,7 +75,7 @@ impl Coordinator {
         (answer.member_epoch, assignment)
     }
 
-    /// The error of a heartbeat that is refused.
+    /// Sends a heartbeat that must fail, and returns its error.
     fn refusal(&mut self, request: ConsumerGroupHeartbeatRequest) -> ErrorCode {
         let answer = self.heartbeat(request);
         assert!(answer.error_message.is_some_and(|message| !message.is_empty()));
@@ -88,7 +88,7 @@ impl Coordinator {
         topics.iter().map(|it| (name(it), it.partitions.clone())).collect()
     }
 
-    /// What a member says that it has.
+    /// Builds the owned partitions of a heartbeat.
     fn owned(&self, partitions: &[(&str, &[i32])]) -> Option<Vec<TopicPartitions>> {
         let topic = |(topic, partitions): &(&str, &[i32])| TopicPartitions {
             topic_id: self.cluster.id_of(topic),
@@ -112,7 +112,7 @@ impl Coordinator {
     }
 }
 
-/// A group whose targets are never held back.
+/// A coordinator that never delays a target assignment.
 fn coordinator(topics: &[(&str, i32)]) -> Coordinator {
     let mut cluster = Cluster::with(topics);
     cluster.settings.group_consumer_assignment_interval_ms = 0;

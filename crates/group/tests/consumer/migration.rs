@@ -16,7 +16,7 @@ fn classic(policy: MigrationPolicy) -> Coordinator {
     let mut coordinator = coordinator(&[("a", 2)]);
     coordinator.cluster.settings.group_consumer_migration_policy = policy;
     coordinator.cluster.settings.group_initial_rebalance_delay_ms = 0;
-    // Before version 4 nobody has to come twice.
+    // Before version 4, a new member joins with a single request.
     let ticket = coordinator.send_at(3, Api::JoinGroup(join("", &["a"], &Partitions::new())));
     coordinator.pass(0);
     coordinator.commit_all();
@@ -125,7 +125,7 @@ fn the_last_new_member_leaves_a_classic_group_behind() {
         if !is_classic {
             continue;
         }
-        // It joins again, leads, and goes on.
+        // The classic member rejoins, becomes the leader, and assigns.
         let again = coordinator.send(Api::JoinGroup(join(&old, &["a"], &Partitions::new())));
         coordinator.commit_all();
         let Some(Response::JoinGroup(joined)) = coordinator.answer(again) else { panic!() };
@@ -145,7 +145,7 @@ fn the_rebalance_after_a_downgrade_survives_a_new_coordinator_and_a_failed_write
     coordinator.beat(alive("new", -1));
     coordinator.fail_over(0);
     assert_eq!(coordinator.classic_heartbeat(&old, generation), ErrorCode::RebalanceInProgress);
-    // The member does not come, and its removal cannot be written.
+    // The member does not rejoin, and its removal cannot be written.
     coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
     coordinator.pass(600_000);
     assert!(coordinator.refused > 0);

@@ -1,4 +1,4 @@
-//! What members read, and topics that come, grow and go.
+//! Subscriptions, and topics that are created, expanded and deleted.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! A coordinator with its log, its cluster and its time, all in the test's hand.
+//! A coordinator whose log, cluster and clock the test controls.
 
 #![allow(dead_code, reason = "each test uses a part of it")]
 
@@ -18,7 +18,7 @@ use std::net::{IpAddr, Ipv4Addr};
 /// The wall clock when a test begins.
 const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 
-/// What a batch may have, by Kafka's defaults (`max.message.bytes`).
+/// The batch size limit, by Kafka's default (`max.message.bytes`).
 const BATCH_BYTES_MAX: usize = 1_048_588;
 
 /// The topics and settings that a coordinator finds.
@@ -99,28 +99,28 @@ impl World for Cluster {
     }
 }
 
-/// The groups of one partition of `__consumer_offsets`, at work.
+/// A running coordinator for one partition of `__consumer_offsets`.
 pub struct Coordinator {
     pub cluster: Cluster,
     shard: Shard,
     now_ms: u64,
-    /// What was appended, a batch a step.
+    /// The appended records, one batch per step.
     log: Vec<Vec<LogRecord>>,
     /// How many batches are committed.
     committed: usize,
-    /// Whether what is appended is committed at once, as on a single broker.
+    /// Whether appends commit at once, as on a single broker.
     pub commits_at_once: bool,
-    /// What appends come to while they fail.
+    /// If set, appends fail with this error.
     pub append_error: Option<ErrorCode>,
     /// How many appends have failed.
     pub refused: usize,
     /// Where requests come from.
     pub host: IpAddr,
     answers: BTreeMap<Ticket, Response>,
-    /// Who has not been answered yet.
+    /// The requests that have no response yet.
     waiting: BTreeSet<Ticket>,
     asked: u32,
-    /// What the broker's log would say.
+    /// The events that the broker would log.
     pub events: Vec<Event>,
 }
 
@@ -145,7 +145,7 @@ impl Coordinator {
         }
     }
 
-    /// A partition that somebody else has written, legibly or not.
+    /// A coordinator loaded from an existing log, which may have unreadable records.
     pub fn with_log(cluster: Cluster, log: Vec<Vec<LogRecord>>) -> Self {
         let mut coordinator = Self::new(cluster);
         coordinator.log = log;
@@ -167,19 +167,19 @@ impl Coordinator {
         Now { wall_ms: BEGIN_WALL_MS + passed_ms, monotonic_ms: self.now_ms }
     }
 
-    /// Hands a request in, at the newest version. The answer is there once it is committed.
+    /// Submits a request at the newest version. The response arrives once its records are committed.
     pub fn send(&mut self, api: Api) -> Ticket {
         let api_version = match &api {
             Api::JoinGroup(_) | Api::OffsetCommit(_) => 9,
             Api::ConsumerGroupHeartbeat(_) => 1,
-            // The last that need not name the protocol.
+            // The last version in which the protocol is optional.
             Api::SyncGroup(_) => 4,
             _ => 5,
         };
         self.send_at(api_version, api)
     }
 
-    /// Hands a request in.
+    /// Submits a request at the given version.
     pub fn send_at(&mut self, api_version: i16, api: Api) -> Ticket {
         self.asked += 1;
         let ticket = Ticket { worker: WorkerId(0), place: self.asked, generation: 0 };
@@ -195,21 +195,21 @@ impl Coordinator {
         ticket
     }
 
-    /// Hands a request in and commits all that stands. It must be answered then.
+    /// Submits a request, commits the whole log, and returns the response, which must be ready by then.
     pub fn ask(&mut self, api: Api) -> Response {
         let ticket = self.send(api);
         self.commit_all();
         self.answer(ticket).expect("it is answered at once")
     }
 
-    /// Hands a request in at an older version, otherwise like [`Coordinator::ask`].
+    /// Like [`Coordinator::ask`], at an older version.
     pub fn ask_at(&mut self, api_version: i16, api: Api) -> Response {
         let ticket = self.send_at(api_version, api);
         self.commit_all();
         self.answer(ticket).expect("it is answered at once")
     }
 
-    /// Takes an answer, if it is there.
+    /// Takes a response, if it has arrived.
     pub fn answer(&mut self, ticket: Ticket) -> Option<Response> {
         self.answers.remove(&ticket)
     }
@@ -219,17 +219,17 @@ impl Coordinator {
         self.waiting.len()
     }
 
-    /// Whether anything that the groups keep in memory has a text in it.
+    /// Whether the groups' in-memory state contains `text`.
     pub fn remembers(&self, text: &str) -> bool {
         format!("{:?}", self.shard.machine()).contains(text)
     }
 
-    /// Tells that topics have changed.
+    /// Notifies the coordinator that topics have changed.
     pub fn topics_changed(&mut self) {
         self.learn(News::TopicsChanged);
     }
 
-    /// Tells what has happened in the cluster.
+    /// Notifies the coordinator of a change in the cluster.
     pub fn learn(&mut self, news: News) {
         let output = self.shard.learn(self.now(), &self.cluster, news);
         self.take(output);
@@ -268,7 +268,7 @@ impl Coordinator {
         }
     }
 
-    /// The end of the log behind so many batches.
+    /// The log end offset after the first `batches` batches.
     fn end_of(&self, batches: usize) -> EndOffset {
         let records = self.log[..batches].iter().map(Vec::len).sum::<usize>();
         EndOffset(i64::try_from(records).unwrap())
@@ -279,7 +279,7 @@ impl Coordinator {
         self.log.len() - self.committed
     }
 
-    /// Commits the next so many batches.
+    /// Commits the next `batches` batches.
     pub fn commit(&mut self, batches: usize) {
         self.committed = (self.committed + batches).min(self.log.len());
         let replies = self.shard.committed(self.end_of(self.committed));
@@ -290,7 +290,7 @@ impl Coordinator {
         self.commit(self.uncommitted());
     }
 
-    /// Lets time pass, and the coordinator do what becomes due in it.
+    /// Advances the clock, and runs the timers that become due.
     pub fn pass(&mut self, ms: u64) {
         let until_ms = self.now_ms + ms;
         while let Some(due_ms) = self.shard.next_deadline_ms().filter(|due_ms| *due_ms <= until_ms)
@@ -302,8 +302,8 @@ impl Coordinator {
         self.now_ms = until_ms;
     }
 
-    /// Another coordinator takes over, from what is committed and some of the rest. Whoever waits is
-    /// told so.
+    /// Fails over to a new coordinator, which loads the committed batches and `survive` more. Waiting requests get
+    /// `NOT_COORDINATOR`.
     pub fn fail_over(&mut self, survive: usize) {
         let kept = self.committed.saturating_add(survive).min(self.log.len());
         self.log.truncate(kept);
@@ -349,7 +349,7 @@ impl Coordinator {
     }
 }
 
-/// Records as they stand in the log, from the offset `base` on.
+/// Builds a log batch with the base offset `base`.
 pub fn to_batch(records: &[LogRecord], base: i64) -> ValidBatch {
     let options = BatchOptions { base_offset: Offset(base), ..Default::default() };
     let mut builder = BatchBuilder::new(options);

@@ -38,7 +38,7 @@ struct Coordinator {
     now: Now,
     log: Vec<LogRecord>,
     append_error: Option<ErrorCode>,
-    /// The transaction of the requests.
+    /// If set, requests belong to this producer's transaction.
     producer: Option<ProducerId>,
     asked: u32,
     answers: BTreeMap<Ticket, AnyResponse>,
@@ -216,7 +216,7 @@ fn deleted(response: Response) -> Vec<ErrorCode> {
     answer.results.iter().map(|it| code(it.error_code)).collect()
 }
 
-/// The assignment in an answer, each partition with the number of its topic.
+/// The assignment in a response, each partition with the number of its topic.
 fn assigned(answer: &ShareGroupHeartbeatResponse) -> Option<Vec<(u8, i32)>> {
     let topics = answer.assignment.as_ref()?.topic_partitions.iter();
     Some(

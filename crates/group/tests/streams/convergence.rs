@@ -1,4 +1,5 @@
-//! Random members, lost answers, failed writes and moves: no task is active twice, and the group settles.
+//! Random members, lost responses, failed writes and coordinator failovers: no task is active twice, and the group
+//! settles.
 
 use crate::harness::Coordinator;
 use crate::{alive, coordinator, having, joining, numbers};
@@ -49,7 +50,7 @@ fn beat(group: &mut Coordinator, name: &str, member: &mut Member, is_lost: bool)
     }
 }
 
-/// The active tasks of all, after a check that no process has a task twice.
+/// The active tasks of all members. Also checks that no process has a task twice.
 fn active(members: &[Member]) -> Vec<i32> {
     let mut shared: Vec<_> =
         members[..2].iter().flat_map(|one| one.active.iter().chain(&one.standby)).collect();

@@ -43,7 +43,7 @@ fn counting() -> Subtopology {
     }
 }
 
-/// A heartbeat that says only that the member is there.
+/// A heartbeat with no optional fields.
 fn alive(member: &str, member_epoch: i32) -> Beat {
     Beat { group_id: "app".into(), member_id: member.into(), member_epoch, ..Default::default() }
 }
@@ -96,7 +96,7 @@ impl Coordinator {
         }
     }
 
-    /// A heartbeat that is not refused: the epoch, and the active tasks if they are told.
+    /// Sends a heartbeat that must succeed. Returns the epoch, and the active tasks if the response has them.
     fn beat(&mut self, request: Beat) -> (i32, Option<Vec<i32>>) {
         let answer = self.heartbeat(request).response;
         assert_eq!((answer.error_code, answer.error_message), (0, None));

@@ -1,4 +1,4 @@
-//! Topologies meet the topics of the cluster.
+//! Resolving topologies against the cluster's topics.
 
 use crate::{Beat, alive, coordinator, counting, internal, joining, topology};
 use headwater_protocol::messages::streams_group_heartbeat::{CopartitionGroup, Subtopology};

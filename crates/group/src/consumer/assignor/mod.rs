@@ -1,8 +1,8 @@
-//! Who of a consumer group shall have which partitions: the server-side assignors of KIP-848.
+//! The server-side partition assignors of KIP-848.
 //!
-//! Pure functions from the members, what each had until now, and the size of their topics, to what
-//! each shall have. Every partition of a subscribed topic goes to exactly one of the members that
-//! subscribe to it. Racks play no part, as in Apache Kafka 4.3.
+//! They are pure functions that compute a target assignment from the members, their previous targets and the partition
+//! counts. Every partition of a subscribed topic goes to exactly one of its subscribers. Racks are ignored, as in
+//! Apache Kafka 4.3.
 
 mod range;
 mod uniform;
@@ -19,7 +19,7 @@ pub(crate) struct Candidate<'a> {
     pub(crate) instance_id: Option<&'a str>,
     /// The topics that it subscribes to and that exist, ascending.
     pub(crate) topics: &'a [TopicId],
-    /// What it was to have until now.
+    /// The member's previous target assignment.
     pub(crate) previous: &'a BTreeSet<TopicPartition>,
 }
 
@@ -29,18 +29,18 @@ pub(crate) type PartitionCounts = BTreeMap<TopicId, i32>;
 /// How a group's partitions are spread over its members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Assignor {
-    /// The same number for everybody, moving as few as possible.
+    /// Balances the partition counts of the members, and moves as few partitions as possible.
     Uniform,
-    /// A run of neighbours from each topic, the same run from topics of the same size: what is to
-    /// be joined by partition meets in one member.
+    /// Gives each member a contiguous range of each topic. Topics of the same size get the same ranges, so one member
+    /// can join co-partitioned topics.
     Range,
 }
 
 impl Assignor {
-    /// All there are, the default first.
+    /// All assignors, with the default first.
     pub(crate) const ALL: [Assignor; 2] = [Assignor::Uniform, Assignor::Range];
 
-    /// The name that members ask for it by.
+    /// The name by which members select this assignor.
     pub(crate) fn name(self) -> &'static str {
         match self {
             Assignor::Uniform => "uniform",
@@ -53,7 +53,7 @@ impl Assignor {
         Self::ALL.into_iter().find(|assignor| assignor.name() == name)
     }
 
-    /// What each member shall have, in the order of `members`.
+    /// Computes each member's target assignment, in the order of `members`.
     pub(crate) fn assign(
         self,
         members: &[Candidate<'_>],
@@ -66,7 +66,7 @@ impl Assignor {
     }
 }
 
-/// The partitions of a topic, ascending; none of a topic that is not known.
+/// The partitions of a topic in ascending order. Empty for an unknown topic.
 fn partitions_of(
     topic: TopicId,
     counts: &PartitionCounts,

@@ -1,9 +1,9 @@
-//! The range assignor: each topic is cut into one run of neighbours a subscriber, the first ones
-//! longer by one where it does not divide evenly.
+//! The range assignor splits each topic into one contiguous range per subscriber. If the partitions do not divide
+//! evenly, the first subscribers get one more.
 //!
-//! All topics are cut in the same order of members, static ones by instance id and then the others by
-//! member id, so topics of one size are cut alike, whenever they were created. The order depends on
-//! nothing else: as long as the same members stay, so does what they have.
+//! All topics use the same member order: static members by instance id, then the others by member id. So topics of the
+//! same size are split alike, regardless of when they were created. The order depends on nothing else, so the
+//! assignment is stable while the members stay the same.
 
 use super::{Candidate, PartitionCounts, partitions_of};
 use headwater_types::{TopicId, TopicPartition};

@@ -1,4 +1,4 @@
-//! What is promised of every assignment: nothing twice, nothing left, nobody burdened, little moved.
+//! Tests that every assignment is complete, balanced and sticky, and assigns no partition twice.
 
 use super::*;
 use headwater_types::Uuid;
@@ -31,7 +31,7 @@ fn counts(sizes: &[i32]) -> PartitionCounts {
     (0..).map(topic).zip(sizes.iter().copied()).collect()
 }
 
-/// Assigns, and tells how many partitions moved away from who had them.
+/// Runs the assignor, and returns how many partitions moved away from their previous owners.
 fn assign(assignor: Assignor, members: &mut [Member], sizes: &[i32]) -> usize {
     let candidates: Vec<Candidate<'_>> = members
         .iter()
@@ -170,8 +170,8 @@ proptest! {
         let mut members = before;
         assign(assignor, &mut members, &sizes);
         check_complete(&members, &sizes);
-        // Some members of the same id with other subscriptions, some gone, some new; whoever is
-        // new may lie about what it had.
+        // Some members change their subscriptions, some leave, and some are new. New members may claim partitions that
+        // they never had.
         let had: BTreeMap<String, Assignment> =
             members.iter().map(|member| (member.id.clone(), member.has.clone())).collect();
         let any = members[0].has.clone();
@@ -196,7 +196,7 @@ proptest! {
         assign(Assignor::Uniform, &mut members, &sizes);
         let all = sizes_of(&members).iter().sum::<usize>();
         members.resize_with(after, || member("new", topics.clone()));
-        // Newcomers lack this much; who stays gives up that, and no more.
+        // New members need this many partitions. The existing members give up no more than that.
         let lacking = all / after * after.saturating_sub(before);
         let lost = assign(Assignor::Uniform, &mut members, &sizes);
         prop_assert!(lost <= lacking + after.saturating_sub(before).min(all % after));

@@ -1,16 +1,15 @@
-//! The uniform assignor: as even as the subscriptions allow, and what needs not move stays.
+//! The uniform assignor balances as far as the subscriptions allow, and moves partitions only when needed.
 //!
-//! Where all members subscribe to the same topics, everybody gets the same number of partitions (or
-//! one more), and no fewer could have moved. Else partitions move from those who have most to those
-//! who have least, topic by topic, until that gains nothing.
+//! If all members subscribe to the same topics, their partition counts differ by at most one, and the fewest possible
+//! partitions move. Otherwise partitions move from the most loaded to the least loaded members, topic by topic, until
+//! the balance stops improving.
 
 use super::{Candidate, PartitionCounts, partitions_of};
 use headwater_types::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// How often all topics are gone through, at most, where subscriptions differ. One round and one
-/// that finds nothing is the rule; overlapping subscriptions can need more, each halving what is
-/// uneven.
+/// The maximum number of passes over all topics when subscriptions differ. Usually one pass balances, and a second
+/// finds nothing to move. Overlapping subscriptions can need more, and each pass halves the imbalance.
 const ROUNDS_MAX: usize = 16;
 
 pub(super) fn assign(
@@ -35,7 +34,7 @@ pub(super) fn assign(
     plan.into_assignments()
 }
 
-/// Who shall have each partition. Members are known by their place in the input.
+/// The planned owner of each partition. Members are identified by their index in the input.
 struct Plan {
     /// Every partition of every subscribed topic.
     owners: BTreeMap<TopicPartition, Option<usize>>,
@@ -44,7 +43,7 @@ struct Plan {
 }
 
 impl Plan {
-    /// Begins with what each member had and may still have.
+    /// Starts with each member's previous partitions that are still valid for it.
     fn keep(
         &mut self,
         topics: impl Iterator<Item = TopicId>,
@@ -65,12 +64,12 @@ impl Plan {
         }
     }
 
-    /// Gives everybody the same number, or one more, where everybody may have everything.
+    /// Makes the members' partition counts differ by at most one. All members must have the same subscription.
     fn share_evenly(&mut self) {
         let least = self.owners.len() / self.loads.len();
         let longer = self.owners.len() % self.loads.len();
-        // Who has more than the least already gets one of the larger shares first: nobody gives up
-        // what they may keep.
+        // Members that are already above the minimum get the larger quotas first, so that no partition moves
+        // needlessly.
         let (above, others): (Vec<usize>, Vec<usize>) =
             (0..self.loads.len()).partition(|&member| self.loads.get(member) > Some(&least));
         let mut room = vec![least; self.loads.len()];
@@ -78,7 +77,7 @@ impl Plan {
             load(&mut room, member, 1);
         }
 
-        // By number first: who gives some up gives of all topics alike, the highest numbers.
+        // Sort by partition index first, so that a member gives up its highest indexes, evenly across topics.
         let mut owners: Vec<_> = self.owners.iter_mut().collect();
         owners.sort_unstable_by_key(|(partition, _)| (partition.partition, partition.topic));
         let mut free = Vec::new();
@@ -88,7 +87,7 @@ impl Plan {
                 _ => free.push(owner),
             }
         }
-        // In turns, so that neighbours of one topic, often equally busy, are spread.
+        // Assign round-robin to spread adjacent partitions of a topic, which are often equally busy.
         let mut takers: VecDeque<(usize, usize)> =
             room.into_iter().enumerate().filter(|&(_, room)| room > 0).collect();
         for owner in free {
@@ -100,9 +99,9 @@ impl Plan {
         }
     }
 
-    /// Evens out what members have where their subscriptions differ.
+    /// Balances the assignment when subscriptions differ.
     fn balance(&mut self, subscribers: &BTreeMap<TopicId, Vec<usize>>) {
-        // Topics with the fewest subscribers first: the others can make good for them.
+        // Assign the topics with the fewest subscribers first, so that the other topics can compensate.
         let mut topics: Vec<(&TopicId, &Vec<usize>)> = subscribers.iter().collect();
         topics.sort_by_key(|(_, subscribers)| subscribers.len());
 
@@ -126,8 +125,8 @@ impl Plan {
         }
     }
 
-    /// Moves partitions of one topic from who has most to who has least, while that gains
-    /// something. Tells whether any moved.
+    /// Moves partitions of one topic from the most loaded to the least loaded subscriber, while that improves the
+    /// balance. Returns whether any moved.
     fn balance_topic(&mut self, topic: TopicId, subscribers: &[usize]) -> bool {
         let mut by_load = by_load(subscribers, &self.loads);
         if !uneven(&by_load) {
@@ -143,7 +142,7 @@ impl Plan {
         while uneven(&by_load)
             && let Some((most, giver)) = by_load.pop_last()
         {
-            // Who has none of this topic can give none, and is out.
+            // Skip a member that has no partition of this topic to give.
             let Some(owner) = held.get_mut(&giver).and_then(Vec::pop) else { continue };
             let Some((least, taker)) = by_load.pop_first() else { break };
             *owner = Some(taker);
@@ -175,13 +174,13 @@ impl Plan {
     }
 }
 
-/// The subscribers of a topic by how much they have, of all topics.
+/// A topic's subscribers, ordered by their partition count over all topics.
 fn by_load(subscribers: &[usize], loads: &[usize]) -> BTreeSet<(usize, usize)> {
     let load_of = |member: usize| loads.get(member).copied().unwrap_or(0);
     subscribers.iter().map(|&member| (load_of(member), member)).collect()
 }
 
-/// Whether a partition from who has most to who has least makes it more even.
+/// Whether moving a partition from the most loaded to the least loaded member improves the balance.
 fn uneven(by_load: &BTreeSet<(usize, usize)>) -> bool {
     matches!((by_load.first(), by_load.last()), (Some((least, _)), Some((most, _))) if *most > least + 1)
 }
