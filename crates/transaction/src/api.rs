@@ -8,7 +8,7 @@ use std::sync::Arc;
 /// A request to the coordinator of one partition.
 #[derive(Clone, Debug)]
 pub enum Request {
-    /// A producer acts under a transactional id.
+    /// A producer's operation on a transactional id.
     Change(Str, Change),
     /// DescribeTransactions, for one id.
     Describe(Str),
@@ -16,7 +16,7 @@ pub enum Request {
     List(Arc<Filter>),
 }
 
-/// An act of a producer, or of a partition's leader on its behalf.
+/// An operation of a producer, or of a partition's leader on its behalf.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Change {
     /// InitProducerId: the sender takes the id over, and fences the producer before it.
@@ -26,7 +26,7 @@ pub enum Change {
         /// The sender's present identity, if it only wants a new epoch (KIP-360).
         expected: Option<Producer>,
     },
-    /// Partitions join the transaction. The first ones begin it.
+    /// Adds partitions to the transaction. Adding the first ones begins it.
     Add {
         /// The sender.
         producer: Producer,
@@ -46,14 +46,14 @@ pub enum Change {
     End {
         /// The sender.
         producer: Producer,
-        /// Otherwise the transaction is aborted.
+        /// Whether to commit rather than abort.
         commit: bool,
         /// The sender's protocol.
         protocol: Protocol,
     },
 }
 
-/// The answer to a [`Request`].
+/// The response to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Response {
     /// The transactional id of the request; empty for a list.
@@ -62,10 +62,10 @@ pub struct Response {
     pub outcome: Result<Answer, ErrorCode>,
 }
 
-/// The result of a request that was not refused.
+/// The result of a successful request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// A change is made. The sender goes on as this producer.
+    /// The change succeeded. The sender continues with this producer id and epoch.
     Changed(Producer),
     /// The state of the id.
     Described(Box<Transaction>),
@@ -74,7 +74,7 @@ pub enum Answer {
 }
 
 impl Request {
-    /// The answer that nothing came of the request.
+    /// The error response for a request that had no effect.
     pub fn refuse(&self, error: ErrorCode) -> Response {
         let id = match self {
             Self::Change(id, _) | Self::Describe(id) => id.clone(),
@@ -88,7 +88,7 @@ impl Response {
     /// The outcome of a [`Change`].
     ///
     /// # Errors
-    /// The change was refused, or the request was none.
+    /// The change was rejected, or the request was not a change.
     pub fn producer(&self) -> Result<Producer, ErrorCode> {
         match &self.outcome {
             Ok(Answer::Changed(producer)) => Ok(*producer),

@@ -1,19 +1,19 @@
-//! The rules of Apache Kafka's coordinator: a change meets the state of its id, and becomes the next state.
+//! The state transitions of Apache Kafka's coordinator: computes a transactional id's next state from a change.
 
 use crate::transaction::LAST_EPOCH;
 use crate::{Change, Partitions, Producer, Protocol, State, Transaction, World};
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, ProducerId, buggify};
 
-/// Bytes that the partitions of one transaction take in its record. The log takes 1 MiB by Kafka's defaults, and the record
+/// The size limit of a transaction's partitions in its record. The log accepts 1 MiB by Kafka's default, and the record
 /// that ends the transaction must fit.
 const PARTITIONS_BYTES_MAX: usize = 512 << 10;
 
-/// The result of a change that is not refused.
+/// The decision on an accepted change.
 pub(crate) enum Verdict {
-    /// The state stays, and the sender goes on as this producer.
+    /// The state stays, and the sender continues with this producer id and epoch.
     Unchanged(Producer),
-    /// This state follows, and the sender goes on as its next producer.
+    /// The id moves to this state, and the sender continues as its `next_producer`.
     Next(Transaction),
     /// The change waits until the markers are written.
     Hold,
@@ -52,7 +52,8 @@ pub(crate) fn decide(
     }
 }
 
-/// The abort of an open transaction against its producer's will. The higher epoch of the markers fences that producer.
+/// The state after the coordinator aborts an open transaction on its own. The markers' higher epoch fences the
+/// producer.
 pub(crate) fn fenced(known: &Transaction, protocol: Protocol, now_ms: i64) -> Transaction {
     Transaction { producer: known.producer.bumped(), ..prepared(known, false, protocol, now_ms) }
 }
@@ -71,8 +72,7 @@ fn draw(world: &dyn World) -> Result<ProducerId, ErrorCode> {
     world.draw_producer_id().ok_or(ErrorCode::CoordinatorLoadInProgress)
 }
 
-/// Whether a sender has used up the epochs of the producer id before the present one, and has missed the answer with the
-/// new id.
+/// Whether the sender exhausted the epochs of the previous producer id, and missed the response with the new id.
 fn repeats_overflow(known: &Transaction, sender: Producer) -> bool {
     known.previous_id == Some(sender.id)
         && sender.epoch.0 >= LAST_EPOCH
@@ -93,7 +93,7 @@ fn init(
             || known.previous_epoch.is_some() && repeats_overflow(known, sender)
     };
     let is_current = |sender| sender == known.producer || sender == known.next_producer();
-    // Apache Kafka lets a fenced producer abort its successor's transaction.
+    // Check this first. Unlike in Apache Kafka, a fenced producer cannot abort its successor's transaction.
     if expected.is_some_and(|sender| !is_current(sender) && !is_repeat(sender)) {
         return Err(ErrorCode::ProducerFenced);
     }
@@ -166,7 +166,7 @@ fn add(
         next.partitions.entry(Str::from(&**topic)).or_default().extend(indexes);
     }
     let bytes = next.partitions.iter().map(|(topic, indexes)| topic.len() + 8 + 4 * indexes.len());
-    // Kafka's answer for a record that is too large.
+    // Kafka returns this error for a record that is too large.
     (bytes.sum::<usize>() <= PARTITIONS_BYTES_MAX)
         .then_some(Verdict::Next(next))
         .ok_or(ErrorCode::UnknownServerError)
@@ -208,7 +208,8 @@ fn end_second(
 ) -> Result<Verdict, ErrorCode> {
     let is_repeat = sender.epoch.0 <= LAST_EPOCH && sender.bumped() == known.producer
         || repeats_overflow(known, sender);
-    // An end of the first protocol may be a successor's. It leaves the epoch as it is, so it looks like the sender's.
+    // A successor may have ended a transaction with the first protocol. That keeps the epoch, so the state looks as if
+    // the sender had ended it.
     let is_foreign = known.protocol == Protocol::First;
     // A producer that was fenced in its last epoch has no next one.
     if is_repeat
@@ -220,7 +221,7 @@ fn end_second(
     }
     check_sender(known, sender)?;
     if known.state.is_prepared() {
-        // The sender has the answer to the last end, and aborts before the markers are written.
+        // The sender got the response to its last EndTxn, and now aborts before those markers are written.
         return Ok(Verdict::Hold);
     }
     if commit && known.state != State::Ongoing {

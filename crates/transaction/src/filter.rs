@@ -7,10 +7,10 @@ use headwater_types::ErrorCode;
 use regex::{Regex, RegexBuilder};
 use std::collections::BTreeSet;
 
-/// Bytes of a compiled pattern.
+/// The size limit of a compiled pattern.
 const PATTERN_BYTES_MAX: usize = 1 << 20;
 
-/// States that Apache Kafka has in memory only. A filter may name them, and finds nothing by them.
+/// Transient states that Apache Kafka has only in memory. A filter may name them, but they match nothing.
 const PASSING_STATES: [&str; 2] = ["Dead", "PrepareEpochFence"];
 
 /// The conditions that an id must meet to be listed.
@@ -35,7 +35,7 @@ impl Filter {
         let states = names.iter().filter_map(|name| State::from_name(name));
         let compile =
             |pattern: &str| RegexBuilder::new(pattern).size_limit(PATTERN_BYTES_MAX).build();
-        // The first look keeps a pattern from closing the group around it.
+        // Compile the pattern alone first, so that it cannot close the parentheses added around it.
         let whole = |pattern| compile(pattern).and_then(|_| compile(&format!("^(?:{pattern})$")));
         let pattern = request.transactional_id_pattern.as_deref().filter(|text| !text.is_empty());
         Ok(Self {
@@ -46,7 +46,7 @@ impl Filter {
         })
     }
 
-    /// The names of a request that are no states.
+    /// The state filters in a request that name no known state.
     pub fn unknown_states(request: &ListTransactionsRequest) -> Vec<Str> {
         let is_unknown =
             |name: &str| State::from_name(name).is_none() && !PASSING_STATES.contains(&name);

@@ -9,7 +9,8 @@
 //!              └──────> PrepareAbort ───> CompleteAbort ───> the same
 //! ```
 //!
-//! A transaction is decided once its Prepare record is committed. Then the client gets its answer, and the markers follow.
+//! A transaction is decided once its Prepare record is committed. Then the client gets its response, and the markers
+//! follow.
 //!
 //! ```
 //! use headwater_transaction::State;
@@ -40,7 +41,7 @@ pub use transaction::{Partitions, Producer, Protocol, State, Transaction};
 pub use transactions::Transactions;
 pub use world::{Decision, Event, Markers, News, Settings, World};
 
-/// The transactional ids of one partition of `__transaction_state`, at work.
+/// Serves the transactional ids of one partition of `__transaction_state`.
 pub type Shard = headwater_coordinator::Shard<Transactions>;
 
 /// Loads a [`Shard`].

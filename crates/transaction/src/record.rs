@@ -13,7 +13,7 @@ use headwater_types::ProducerId;
 const KEY_VERSION: i16 = 0;
 const VALUE_VERSION: i16 = 1;
 
-/// Kafka's number for an id that is being deleted.
+/// Kafka's status code for an id that is being deleted.
 const DEAD: i8 = 6;
 
 /// A transactional id with its newest state.
@@ -37,10 +37,10 @@ impl Record {
         Ok(Self { id, transaction: value.map(transaction_of).transpose()? })
     }
 
-    /// Writes the record for the log.
+    /// Encodes the record for the log.
     ///
     /// # Errors
-    /// The id is longer than its length field can say.
+    /// The id is too long for its length field.
     pub fn encode(&self) -> Result<LogRecord, EncodeError> {
         let key = TransactionLogKey { transactional_id: self.id.clone(), ..Default::default() };
         let value = self.transaction.as_ref().map(|one| encode(VALUE_VERSION, &value_of(one)));

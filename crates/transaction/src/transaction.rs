@@ -31,7 +31,7 @@ impl Producer {
     }
 }
 
-/// How a producer speaks to its coordinator.
+/// The transaction protocol that a producer uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// The producer adds its partitions itself, and keeps its epoch (`transaction.version` 0 and 1).
@@ -46,7 +46,7 @@ impl Protocol {
         if version >= 2 { Self::Second } else { Self::First }
     }
 
-    /// The lowest such level.
+    /// The lowest `transaction.version` with this protocol.
     pub fn version(self) -> i8 {
         match self {
             Self::First => 0,
@@ -55,7 +55,7 @@ impl Protocol {
     }
 }
 
-/// Where a transactional id stands. The numbers are those of Kafka's records.
+/// The state of a transactional id. The numbers are the codes in Kafka's records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum State {
     /// The producer has begun no transaction.
@@ -130,7 +130,7 @@ pub struct Transaction {
     pub next_id: Option<ProducerId>,
     /// How long a transaction may stay open, in ms.
     pub timeout_ms: i32,
-    /// Where it stands.
+    /// The transaction's state.
     pub state: State,
     /// Empty unless the transaction is open.
     pub partitions: Partitions,
@@ -140,7 +140,7 @@ pub struct Transaction {
     pub updated_ms: i64,
     /// When the newest transaction began, on the wall clock; -1 if there was none.
     pub started_ms: i64,
-    /// A repeated InitProducerId names this epoch. The log does not keep it, as in Kafka.
+    /// The epoch that a retried InitProducerId sends. As in Kafka, it is not stored in the log.
     pub(crate) previous_epoch: Option<ProducerEpoch>,
     /// Whether all markers are written, and only the Complete record is missing. The log does not keep it.
     pub(crate) has_markers: bool,
@@ -164,7 +164,7 @@ impl Transaction {
         }
     }
 
-    /// Whether all markers are written, and the log has refused the Complete record so far.
+    /// Whether all markers are written, but appending the Complete record has failed so far.
     pub fn lacks_complete_record(&self) -> bool {
         self.has_markers
     }

@@ -12,23 +12,24 @@ use headwater_types::{ErrorCode, Now, Ticket};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
-/// Pause before a record that the log has refused is written again, in ms.
+/// The pause before a rejected append is retried, in ms.
 const RETRY_MS: u64 = 100;
 
-/// Requests of one id that wait for its markers. A producer has one for each leader.
+/// The maximum number of requests that wait for one id's markers. A producer causes one per partition leader.
 const HELD_MAX: usize = 64;
 
-/// If a decision lacks markers for so long, no request waits for them, in ms. A waiting request delays the questions of other
-/// producers that a leader has sent with it.
+/// Once a decision's markers have been pending for this long, requests no longer wait for them, in ms. A waiting
+/// request delays those of other producers that a leader has batched with it.
 const STUCK_AFTER_MS: i64 = 1_000;
 
-/// Ids that one step of the search for expired ones looks at.
+/// The number of ids that one step of the expiry scan checks.
 const SEARCHED_AT_ONCE: usize = 1_000;
 
-/// Bytes of the ids that such a step deletes. One more id has 32 KiB at most, and the log takes 1 MiB by Kafka's defaults.
+/// The size limit of the ids that one scan step deletes. One more id adds at most 32 KiB, and the log accepts 1 MiB by
+/// Kafka's default.
 const EXPIRED_BYTES_MAX: usize = 512 << 10;
 
-/// Pause between two such steps, in ms.
+/// The pause between two steps of the expiry scan, in ms.
 const SEARCH_PAUSE_MS: u64 = 10;
 
 type Turn<'a> = headwater_coordinator::Turn<'a, Transactions>;
@@ -42,9 +43,9 @@ pub struct Transactions {
     /// Changes that wait for the markers of their id, oldest first.
     held: BTreeMap<Str, Vec<Held>>,
     timers: Timers<Timer>,
-    /// When each open transaction times out, on the monotonic clock. It stays if the log refuses a record.
+    /// When each open transaction times out, on the monotonic clock. A failed append does not reset the deadline.
     deadlines_ms: BTreeMap<Str, u64>,
-    /// The search for expired ids goes on behind this one.
+    /// The expiry scan resumes after this id.
     searched: Option<Str>,
 }
 
@@ -57,16 +58,16 @@ struct Held {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Timer {
-    /// An open transaction has to move on: it is overdue, or its markers or its Complete record are missing.
+    /// An open transaction needs attention: it has timed out, or its markers or its Complete record are missing.
     Open(Str),
-    /// A held change has waited for long enough.
+    /// A change that waits for markers has timed out.
     Held(Str),
-    /// The search for expired ids.
+    /// The scan for expired ids.
     Expiry,
 }
 
 impl Transactions {
-    /// No id yet.
+    /// Creates a coordinator without any transactional ids.
     pub fn new() -> Self {
         Self::default()
     }
@@ -86,7 +87,7 @@ impl Transactions {
         self.open.iter().filter_map(|id| self.by_id.get_key_value(id))
     }
 
-    /// Decides a change, and answers or holds it.
+    /// Decides a change, and either responds or holds it until the markers are written.
     fn change(&mut self, turn: &mut Turn<'_>, id: &Str, held: Held) {
         let known = self.by_id.get(id);
         let outcome = match decide(known, &held.change, turn.world, turn.now.wall_ms) {
@@ -122,7 +123,8 @@ impl Transactions {
     fn release(&mut self, turn: &mut Turn<'_>, id: &Str) {
         self.timers.cancel(&Timer::Held(id.clone()));
         let mut held = self.held.remove(id).unwrap_or_default();
-        // A repeated end belongs to the last transaction, also if it has come behind the beginning of the next.
+        // Handle EndTxn first. A retried one belongs to the last transaction, even if it arrived after the request that
+        // begins the next.
         held.sort_by_key(|one| !matches!(one.change, Change::End { .. }));
         for held in held {
             self.change(turn, id, held);
@@ -185,7 +187,8 @@ impl Transactions {
         }
     }
 
-    /// Takes the next step of an open transaction that no producer takes.
+    /// Takes the coordinator's own next step for an open transaction: completes it, requests its markers, or aborts it
+    /// after a timeout.
     fn go_on(&mut self, turn: &mut Turn<'_>, id: &Str) {
         let Some(known) = self.by_id.get(id) else { return };
         match decision_of(id, known) {
@@ -208,7 +211,7 @@ impl Transactions {
         }
     }
 
-    /// Deletes ids that were idle for too long, a part at a time.
+    /// Deletes ids that were idle for too long, one batch at a time.
     fn expire(&mut self, turn: &mut Turn<'_>) {
         let settings = turn.world.settings();
         let behind = self.searched.take().map_or(Bound::Unbounded, Bound::Excluded);
@@ -341,7 +344,7 @@ impl Machine for Transactions {
     }
 
     fn tick(&mut self, turn: &mut Turn<'_>) {
-        // One timer a step, because a refused record takes all effects of its step with it.
+        // Run one timer per step, because a rejected append drops all effects of its step.
         match self.timers.pop_due(turn.now.monotonic_ms) {
             Some(Timer::Open(id)) => self.go_on(turn, &id),
             Some(Timer::Held(id)) => self.release(turn, &id),

@@ -1,15 +1,15 @@
-//! The inputs and outputs of a coordinator beside requests and answers.
+//! A coordinator's inputs and outputs other than requests and responses.
 
 use crate::{Partitions, Producer, Protocol};
 use headwater_protocol::wire::Str;
 use headwater_types::ProducerId;
 
-/// The broker around a coordinator.
+/// The coordinator's interface to its broker.
 pub trait World {
-    /// The settings in force.
+    /// The current settings.
     fn settings(&self) -> Settings;
 
-    /// A producer id that nobody has had. `None` if the broker has none in stock.
+    /// Allocates an unused producer id. Returns `None` if the broker has none reserved.
     fn draw_producer_id(&self) -> Option<ProducerId>;
 }
 
@@ -51,7 +51,7 @@ pub struct Decision {
     pub id: Str,
     /// The producer, in the epoch of the markers.
     pub producer: Producer,
-    /// Otherwise the transaction is aborted.
+    /// Whether to commit rather than abort.
     pub commit: bool,
     /// Selects the rule by which a log checks the marker's epoch.
     pub protocol: Protocol,
@@ -64,16 +64,17 @@ pub struct Decision {
 pub struct Markers {
     /// The content of each marker.
     pub decision: Decision,
-    /// Each of these gets one.
+    /// The partitions that each get a marker.
     pub partitions: Partitions,
 }
 
-/// Something that the coordinator hears without a request.
+/// A notification to the coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum News {
     /// All partitions have committed the marker of this decision.
     MarkersWritten(Decision),
-    /// The same, except for partitions that know a newer epoch of the producer. So the log has lost records of the id.
+    /// Like `MarkersWritten`, except for partitions that know a newer producer epoch. This means that the transaction
+    /// log has lost records of the id.
     MarkersStale(Decision),
 }
 

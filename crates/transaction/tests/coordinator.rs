@@ -1,4 +1,4 @@
-//! The coordinator over a log in memory: Kafka's tables of answers, and random histories against a model.
+//! Tests the coordinator on an in-memory log: Kafka's response tables, and random histories against a model.
 
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
@@ -136,7 +136,7 @@ impl Rig {
         self.answers.remove(&ticket).map(|response| response.producer())
     }
 
-    /// A request that is held gets its answer after the time for that.
+    /// Sends a change and returns its outcome. If the request is held, time advances until it times out.
     fn ask(&mut self, change: Change) -> Outcome {
         let ticket = self.send(change);
         self.commit();
@@ -488,18 +488,18 @@ fn a_transaction_has_a_bounded_number_of_partitions() {
 #[derive(Default)]
 struct Client {
     producer: Option<Producer>,
-    /// The request that it repeats until it has an answer, and the ticket of the last attempt.
+    /// The request that it retries until it gets a response, and the ticket of the last attempt.
     asked: Option<(Change, u32)>,
     /// Names its transaction in the model.
     transaction: usize,
 }
 
-/// Partitions, and what has become of the clients' transactions.
+/// The partitions, and the outcomes of the clients' transactions.
 #[derive(Default)]
 struct Model {
     /// The transaction that is open in each partition.
     open: BTreeMap<i32, usize>,
-    /// Whether a transaction has committed, by its markers or by the answer to its end.
+    /// Whether each transaction committed, according to its markers or its EndTxn response.
     outcomes: BTreeMap<usize, bool>,
     count: usize,
 }
@@ -535,7 +535,7 @@ impl Model {
         (client.asked, client.producer) = (None, outcome.ok());
         match change {
             Change::Add { producer, partitions, .. } if outcome.is_ok() => {
-                // A log refuses the batch if the transaction has ended since the answer.
+                // A log rejects the batch if the transaction has ended since the response.
                 let known = rig.state();
                 let is_open = known.state == State::Ongoing && known.producer == producer;
                 for index in partitions.values().flatten().filter(|_| is_open) {
@@ -581,7 +581,7 @@ proptest! {
                 14..=15 => model.mark(rig.write_markers()),
                 16 => rig.pass(if index == 0 && flag { 45_000 } else { 150 }),
                 17 => rig.is_full = flag && index == 0,
-                // The old coordinator may have written its markers, and not heard of it.
+                // The old coordinator's markers may have been written without it learning of that.
                 18 if flag && index == 0 => {
                     model.mark(rig.markers.clone());
                     rig.reload();
