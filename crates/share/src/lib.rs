@@ -1,7 +1,7 @@
 //! The delivery state of share groups (KIP-932), without I/O or clock.
 //!
-//! A share partition is one group's work in one partition. The partition's leader keeps its locks in memory. The share
-//! coordinator keeps the rest in `__share_group_state`. The members are in `headwater-group`.
+//! A share partition is one group's delivery state in one partition. The partition's leader keeps its locks in memory.
+//! The share coordinator keeps the rest in `__share_group_state`. The members are in `headwater-group`.
 //!
 //! Only Headwater's own crates use this one. Any release may change it.
 //!
@@ -15,7 +15,7 @@
 //!
 //! `partition/` is the leader's side, `sessions.rs` has the share sessions, and `states/` is the coordinator's machine.
 //!
-//! - The leader changes its memory first, and never rolls back. Only answers and dead letters wait for a write.
+//! - The leader changes its memory first, and never rolls back. Only responses and dead letters wait for a write.
 //! - Each write holds the whole state. The coordinator merges it monotonically, so the order of writes does not matter.
 //! - The coordinator accepts writes only from the leader that read the state last.
 

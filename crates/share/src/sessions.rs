@@ -5,10 +5,10 @@ use headwater_types::{ErrorCode, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// The most partitions of one session.
+/// The maximum number of partitions in one session.
 pub const SESSION_PARTITIONS_MAX: usize = 10_000;
 
-/// Clients use a UUID.
+/// The size limit of a member id. Clients use a UUID.
 const MEMBER_ID_BYTES_MAX: usize = 255;
 
 const OPENING_EPOCH: i32 = 0;
@@ -38,7 +38,7 @@ pub struct SessionRequest<'a> {
     pub forgotten: &'a [TopicPartition],
 }
 
-/// The session of a request that may go on.
+/// The session state for an accepted request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SessionStep {
     /// The group's id.
@@ -133,7 +133,7 @@ impl Sessions {
         Ok(step)
     }
 
-    /// Removes the sessions that this connection used last. Gives their groups and members.
+    /// Removes the sessions that this connection used last. Returns their groups and members.
     pub fn disconnect(&mut self, connection: ConnectionKey) -> Vec<(Arc<str>, Arc<str>)> {
         let mut closed = Vec::new();
         self.groups.retain(|group, members| {
@@ -173,7 +173,7 @@ impl Session {
         Ok(step)
     }
 
-    /// Adds and removes partitions, and gives the added ones.
+    /// Adds and removes partitions, and returns the added ones.
     fn update(&mut self, request: &SessionRequest<'_>) -> Result<Vec<TopicPartition>, ErrorCode> {
         let forgotten: BTreeSet<TopicPartition> = request.forgotten.iter().copied().collect();
         let mut added = request.named.to_vec();

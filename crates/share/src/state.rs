@@ -38,7 +38,7 @@ pub enum DeliveryState {
 }
 
 impl DeliveryState {
-    /// Kafka's number.
+    /// Kafka's code for the state.
     pub fn code(self) -> i8 {
         self as i8
     }
@@ -103,7 +103,7 @@ impl ShareState {
     /// Whether DescribeShareGroupOffsets shows no offset, if the log ends at `end`.
     ///
     /// Kafka shows none for a group that waits for a partition's first record, because it has not stored the start yet.
-    /// Here it is stored, so that a new leader passes no record. A start that was just reset is shown.
+    /// Headwater stores it, so that a new leader skips no record. A start that was just reset is shown.
     pub fn is_hidden(&self, end: i64) -> bool {
         self.start.0 == 0 && end == 0 && self.leader_epoch != LeaderEpoch::NONE
     }
@@ -118,9 +118,9 @@ impl ShareState {
 /// A leader's state of a share partition. The coordinator merges it, so a late or repeated write undoes nothing.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StateWrite {
-    /// As it was read.
+    /// The state epoch that the leader read.
     pub state_epoch: i32,
-    /// The writer's.
+    /// The writer's leader epoch.
     pub leader_epoch: LeaderEpoch,
     /// All records before it are done. -1 leaves it as it is.
     pub start: Offset,
@@ -139,9 +139,10 @@ pub enum StateOp {
         state_epoch: i32,
         /// The new start.
         start: Offset,
-        /// The state keeps the greatest one.
+        /// The state stores the greatest fence that it has seen.
         fence: Option<Fence>,
-        /// The group knows of no state. An older one that no leader has read is replaced, also with a start of -1.
+        /// Whether the group knows of no existing state. Then an older state that no leader has read is replaced, even
+        /// with a start of -1.
         is_first: bool,
     },
     /// ReadShareGroupState, which fences the leaders before this epoch.
@@ -150,14 +151,15 @@ pub enum StateOp {
     Write(StateWrite),
     /// DeleteShareGroupState.
     Delete {
-        /// It must be greater than the state's.
+        /// Must be greater than the stored fence.
         fence: Option<Fence>,
     },
-    /// ReadShareGroupStateSummary. Its answer has no batches.
+    /// ReadShareGroupStateSummary. Its response has no batches.
     Summary,
 }
 
-/// The answer to a [`StateOp`]. Only `Read` and `Summary` give a state, and `Summary` gives none if there is none.
+/// The result of a [`StateOp`]. Only `Read` and `Summary` return a state, and `Summary` returns `None` if there is
+/// none.
 pub type StateResult = Result<Option<ShareState>, ErrorCode>;
 
 #[cfg(test)]

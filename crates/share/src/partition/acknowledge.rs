@@ -32,8 +32,8 @@ pub struct Refusal {
 }
 
 impl SharePartition {
-    /// Applies all acknowledgements or none. Requests a write, and gives its number: the answer must wait for it.
-    /// Offsets before the start are ignored. Locks that are due expire first, also in case of an error.
+    /// Applies all acknowledgements or none. Requests a write and returns its number; the response must wait for that
+    /// write. Offsets before the start are ignored. Overdue locks expire first, even if the call fails.
     ///
     /// # Errors
     /// `INVALID_REQUEST` for malformed or unordered batches and for offsets beyond all acquired ones.
@@ -127,7 +127,7 @@ impl SharePartition {
         self.runs.iter().filter_map(Run::lock).map(|lock| lock.deadline_ms).min()
     }
 
-    /// Gives the number of records whose lock has ended.
+    /// Releases the locks that `has_ended` selects, and returns the number of their records.
     fn unlock(&mut self, has_ended: impl Fn(&Lock) -> bool) -> u64 {
         let (mut records, write) = (0, self.mark());
         for run in self.runs.iter_mut() {
@@ -144,7 +144,8 @@ impl SharePartition {
     }
 }
 
-/// As in Kafka, a batch that begins at the last offset of the one before passes here. It fails the check of the locks.
+/// Validates the structure of the batches. As in Kafka, a batch that begins at the previous one's last offset passes
+/// here, and fails the lock check.
 fn check_form(acks: &[Ack<'_>]) -> Result<(), Refusal> {
     let mut last = -1;
     for ack in acks {

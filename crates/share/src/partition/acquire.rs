@@ -24,11 +24,11 @@ pub struct Want<'a> {
     pub member: &'a Arc<str>,
     /// The records that the response still has room for.
     pub max_records: usize,
-    /// A range of new records ends at the first border of a batch after so many, unless the fetch is strict.
+    /// A range of new records ends at the first batch boundary after this many records, unless the fetch is strict.
     pub batch_size: usize,
     /// Whether `max_records` holds inside a batch too (KIP-1206).
     pub is_strict: bool,
-    /// Whether the response has no records yet. A shrunk or last delivery needs that.
+    /// Whether the response has no records yet. A shrunk or final delivery must be alone in its response.
     pub is_response_empty: bool,
 }
 
@@ -48,7 +48,7 @@ pub struct Acquired {
 pub struct Acquisition {
     /// In ascending order.
     pub ranges: Vec<Acquired>,
-    /// The offsets in all ranges.
+    /// The total number of offsets in the ranges.
     pub records: usize,
     /// It is a shrunk or last delivery, so the response must take no further records.
     pub ends_response: bool,
@@ -84,7 +84,7 @@ impl SharePartition {
     /// earlier.
     ///
     /// Available offsets that are in no batch, or in a skipped one, are archived up to the first record that the fetch
-    /// leaves. Without batches nothing changes.
+    /// does not take. Without batches nothing changes.
     pub fn acquire(
         &mut self,
         want: &Want<'_>,
@@ -173,7 +173,7 @@ enum Step {
 /// The limit on a delivery of records that have failed often.
 #[derive(Clone, Copy)]
 struct Shrunk {
-    /// It holds only records with this count.
+    /// The delivery includes only records with this delivery count.
     count: i16,
     records_max: i64,
 }
@@ -216,7 +216,7 @@ impl Plan<'_> {
         }
     }
 
-    /// Tells whether it has taken all available records of the batch.
+    /// Takes a batch's available records, as far as the limits allow. Returns whether it took all of them.
     fn take_batch(&mut self, batch: Range<i64>) -> bool {
         let runs = self.runs;
         let records_before = self.records;
@@ -248,8 +248,8 @@ impl Plan<'_> {
         if records > 0 && !self.want.is_strict { i64::MAX } else { records }
     }
 
-    /// From half the delivery limit on, each delivery is half of the one before, and the last is one record. So a
-    /// poison record takes no other with it.
+    /// From half the delivery limit on, each delivery is half the size of the previous one, and the last has one
+    /// record. So a poison record does not cause other records to be dropped.
     fn shrink(&self, count: i16, delivery_size: i64, is_released: bool) -> Option<Shrunk> {
         let limit = i32::from(self.delivery_limit);
         // With a limit of 2 Kafka shrinks nothing. That is harmless if the member has released each record itself.
@@ -262,7 +262,7 @@ impl Plan<'_> {
         Some(Shrunk { count, records_max: delivery_size.checked_shr(halvings).unwrap_or(0).max(1) })
     }
 
-    /// Takes at most `wanted` of these available offsets of one batch. Tells whether it has taken all.
+    /// Takes at most `wanted` of these available offsets of one batch. Returns whether it took all of them.
     fn take(
         &mut self,
         offsets: Range<i64>,

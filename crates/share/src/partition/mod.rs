@@ -14,15 +14,16 @@ use headwater_protocol::extension::share::{ShareLock, ShareProgress};
 use headwater_types::{LeaderEpoch, Offset};
 use runs::{Run, Runs, State};
 
-/// New records wait while the state could split into so many runs. So a snapshot always fits into one batch.
+/// No new records are acquired while the state could split into this many runs, so that a snapshot always fits into one
+/// batch.
 pub const RUNS_MAX: usize = 24_000;
 
 /// The group's settings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Limits {
-    /// A record is given up after so many deliveries.
+    /// The broker gives up on a record after this many deliveries.
     pub delivery_count: i16,
-    /// The size of the window, which begins at the oldest record that is not done.
+    /// The size of the in-flight window, which begins at the oldest unfinished record.
     pub record_locks: usize,
     /// How long a lock lasts.
     pub lock_ms: u64,
@@ -88,7 +89,7 @@ pub struct Counts {
 /// The progress of the numbered writes.
 #[derive(Debug, Default)]
 struct Writes {
-    /// The number of the last one that was taken.
+    /// The number of the last write that was started.
     taken: u64,
     /// The number of the last one that succeeded.
     written: u64,
@@ -97,7 +98,7 @@ struct Writes {
     has_failed: bool,
 }
 
-/// One group's work in one partition. Times are monotonic milliseconds.
+/// One group's delivery state in one partition. Times are monotonic milliseconds.
 #[derive(Debug)]
 pub struct SharePartition {
     runs: Runs,
@@ -108,7 +109,7 @@ pub struct SharePartition {
     writes: Writes,
     dropped: Vec<GivenUp>,
     counts: Counts,
-    /// Holds the totals of the counts that were taken.
+    /// The totals of the counts that `take_counts` has returned.
     totals: ShareProgress,
 }
 
@@ -117,7 +118,7 @@ impl SharePartition {
     pub fn load(state: ShareState, epoch: LeaderEpoch, limits: Limits) -> Self {
         let mut runs = Runs::new(state.start.0.max(0));
         for batch in state.batches {
-            // A hole holds records that were acquired and never answered (KAFKA-18494).
+            // A hole holds records that were acquired but never acknowledged (KAFKA-18494).
             runs.extend_to(batch.first.0);
             let end = batch.last.0.saturating_add(1);
             let loaded = match batch.state {
@@ -195,7 +196,7 @@ impl SharePartition {
         self.writes.is_due |= self.runs.compact();
     }
 
-    /// The number of the next write that will be taken. The first is 1.
+    /// The number of the next write that will start. The first is 1.
     pub fn mark(&self) -> u64 {
         self.writes.taken + 1
     }
@@ -303,7 +304,7 @@ impl SharePartition {
         }
     }
 
-    /// The figures for operators. The caller adds the log's end and any problem with dead letters.
+    /// The statistics for operators. The caller adds the log's end and any problem with dead letters.
     pub fn progress(&self, now_ms: u64) -> ShareProgress {
         let locked = self.runs.iter().filter_map(|run| Some((run, run.lock()?)));
         let oldest = locked.clone().min_by_key(|(_, lock)| lock.acquired_ms);

@@ -1,4 +1,4 @@
-//! The states of a share partition's offsets, as runs of equal neighbours.
+//! The states of a share partition's offsets, as runs of consecutive offsets with the same state.
 
 use super::Cause;
 use std::ops::Range;
@@ -20,7 +20,7 @@ pub(super) enum State {
         write: u64,
     },
     Archived,
-    /// Archived, and takes no place in the window.
+    /// Archived, and not counted toward the in-flight window.
     Skipped,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Lock {
 pub(super) struct Run {
     /// Never empty.
     pub offsets: Range<i64>,
-    /// The deliveries so far, with one that is under way.
+    /// The delivery count, including a delivery in flight.
     pub count: i16,
     pub state: State,
 }
@@ -71,7 +71,8 @@ impl Run {
         }
     }
 
-    /// Ends the lock. At the delivery limit the records are given up, which the write with this number will hold.
+    /// Ends the lock. At the delivery limit the records become `Archiving`, and `write` is the number of the write that
+    /// will store that.
     pub fn unlock(&mut self, is_released: bool, limit: i16, write: u64) {
         if let Some(delivery_size) = self.lock().map(|lock| lock.delivery_size) {
             self.state = if self.count < limit {
@@ -161,7 +162,7 @@ impl Runs {
         self.runs.iter_mut()
     }
 
-    /// Joins equal neighbours, and moves the start over all that is done. Tells whether it has moved.
+    /// Merges equal adjacent runs, and advances the start past all finished runs. Returns whether the start moved.
     pub fn compact(&mut self) -> bool {
         let open = self.runs.iter().position(|run| !run.is_done()).unwrap_or(self.runs.len());
         self.start = self.runs.get(open).map_or(self.end(), |run| run.offsets.start);

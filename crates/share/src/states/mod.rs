@@ -18,7 +18,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use upkeep::Checkpoint;
 
-/// A snapshot with so many batches still fits into a batch of 1 MiB.
+/// A snapshot with this many state batches still fits into a record batch of 1 MiB.
 const BATCHES_MAX: usize = 2 * RUNS_MAX;
 
 /// The wait before tombstones that could not be appended are tried again.
@@ -33,7 +33,7 @@ pub trait StateWorld {
     fn is_deleted(&self, topic: TopicId) -> bool;
 }
 
-/// An input that nobody waits for.
+/// A notification that needs no response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateNews {
     /// Some topics were deleted.
@@ -101,7 +101,8 @@ impl ShareStates {
         if !turn.world.has_partition(key.partition) {
             return Err(ErrorCode::UnknownTopicOrPartition);
         }
-        // An equal state is written too. Only its commit proves that no newer coordinator has fenced the leader.
+        // Write even an unchanged state, because only its commit proves that no newer coordinator has fenced the
+        // leader.
         if let Some(state) = new {
             let epoch = self.snapshots.get(&key).map_or(0, |old| old.epoch.wrapping_add(1));
             let now_ms = turn.now.wall_ms;
@@ -118,7 +119,7 @@ impl ShareStates {
     }
 }
 
-/// Gives the state to write, if any. `order` compares the request's fence with the stored one.
+/// Returns the state to write, if any. `order` compares the request's fence with the stored one.
 fn initialize(
     stored: Option<&ShareState>,
     state_epoch: i32,
@@ -129,8 +130,8 @@ fn initialize(
     let is_newer = order == Some(Ordering::Greater);
     match stored {
         _ if start.0 < -1 => Err(ErrorCode::InvalidRequest),
-        // A reset that arrived after a deletion has left this state. One that a leader has read stays, because the
-        // group's log may have lost its record of it.
+        // Replace a state left by a reset that arrived after a deletion. Keep a state that a leader has read, because
+        // the group's log may have lost its record of it.
         Some(stored) if is_first && is_newer && stored.leader_epoch == LeaderEpoch::NONE => {
             Ok(Some(initial_state(state_epoch, start)))
         }
@@ -250,7 +251,7 @@ impl Machine for ShareStates {
         _world: &Self::World,
         reverted: &[StateRecord],
     ) -> Replies<StateResult> {
-        // Some keys may now have their only record before the checkpoint.
+        // Abandon the checkpoint, because after the rollback some keys may have their only record before it.
         self.checkpoint = None;
         if reverted.iter().any(|record| record.snapshot.is_none()) {
             self.cleanup_ms = Some(now.monotonic_ms.saturating_add(CLEANUP_RETRY_MS));

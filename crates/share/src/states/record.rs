@@ -17,7 +17,7 @@ const SNAPSHOT_KIND: i16 = 0;
 const UPDATE_KIND: i16 = 1;
 const VERSION: i16 = 0;
 
-/// The most bytes of a record without its group id and batches.
+/// An upper bound on a record's size without its group id and batches.
 const RECORD_BYTES: usize = 100;
 const BATCH_BYTES: usize = 20;
 
@@ -59,7 +59,7 @@ impl StateRecord {
         Self { key, snapshot, is_update: false }
     }
 
-    /// At least its size in the log.
+    /// An upper bound on the record's size in the log.
     pub(super) fn bytes(&self) -> usize {
         let batches = self.snapshot.as_ref().map_or(0, |one| one.state.batches.len());
         RECORD_BYTES + self.key.group.len() + batches * BATCH_BYTES

@@ -7,7 +7,7 @@ use headwater_coordinator::Turn;
 use headwater_types::Offset;
 use std::ops::Bound;
 
-/// A turn writes at most so much, or else one record.
+/// The size limit of one turn's records. A turn always writes at least one record.
 const TURN_BYTES_MAX: usize = 256 << 10;
 
 /// A rewrite of all keys, in their order.
@@ -42,7 +42,7 @@ impl ShareStates {
         });
         let (records, has_more) = one_turn(rest);
         let (end, last) = (checkpoint.end, records.last().map(|record| record.key.clone()));
-        // A rewrite is no change. Otherwise an idle coordinator would write at each checkpoint.
+        // A rewrite does not count as a change. Otherwise an idle coordinator would write at each checkpoint.
         let has_changed = self.has_changed;
         for record in records {
             turn.emit(self, record);

@@ -1,4 +1,4 @@
-//! A leader and its coordinator against a model that keeps each offset by itself.
+//! Tests a leader and its coordinator against a model that tracks each offset separately.
 
 use super::{ACCEPT, Coordinator, GAP, REJECT, RELEASE, RENEW, data, key, skipped};
 use crate::internal::{
@@ -114,7 +114,7 @@ struct World {
     now_ms: u64,
     log_start: usize,
     cells: Vec<(Cell, i16)>,
-    /// All writes that were ever taken.
+    /// All writes that were ever started.
     writes: Vec<(u64, StateWrite)>,
     is_writing: bool,
     has_failed: bool,

@@ -55,7 +55,7 @@ impl Queue {
         self.core.acquire(&want, from, &self.log[first..], self.now_ms)
     }
 
-    /// Gives the first offset, the last offset and the count of each range.
+    /// Returns the first offset, the last offset and the delivery count of each range.
     fn fetch(&mut self, max_records: usize) -> Vec<(i64, i64, i16)> {
         let ranges = self.acquire(max_records).ranges;
         ranges.iter().map(|range| (range.first.0, range.last.0, range.delivery_count)).collect()
@@ -65,7 +65,7 @@ impl Queue {
         self.core.acknowledge("m", &[Ack { first, last, types }], self.now_ms).unwrap()
     }
 
-    /// Carries out the write that must be due, and gives its start and batches.
+    /// Runs the write that must be due, and returns its start and batches.
     fn write(&mut self) -> (i64, Vec<StateBatch>) {
         let (_, write) = self.core.take_write().unwrap();
         assert_eq!((write.state_epoch, write.leader_epoch), (3, LeaderEpoch(4)));
@@ -166,7 +166,7 @@ fn acknowledgements_cannot_make_a_write_too_large() {
     assert_eq!(queue.write().1.len(), RUNS_MAX);
 }
 
-/// Releases every delivery, and gives their first offsets and sizes.
+/// Releases every delivery, and returns their first offsets and sizes.
 fn deliveries(delivery_count: i16, log: &[LogBatch]) -> Vec<(i64, usize)> {
     let mut queue = Queue::new(Limits { delivery_count, ..LIMITS }, log);
     let mut deliveries = Vec::new();

@@ -227,7 +227,7 @@ fn a_failed_reset_cannot_take_effect_after_a_member_has_joined() {
     assert_eq!(ask(initialize_at(at(20), 6, -1)), Ok(None));
     assert_eq!(ask(initialize_at(at(10), 5, 0)), Err(ErrorCode::FencedStateEpoch));
     assert_eq!(ask(read(-1)), Ok(Some(state((3, 4), 5, 0, &[]))));
-    // A newer reset counts with any epoch, and only once.
+    // A reset with a newer fence applies regardless of its epoch, and only once.
     assert_eq!(ask(initialize_at(at(30), 2, 1)), Ok(None));
     ask(read(4)).unwrap();
     assert_eq!(ask(initialize_at(at(30), 2, 1)), Ok(None));
