@@ -5,7 +5,7 @@ use headwater_protocol::records::{BatchError, BatchLimits, MAGIC, ReceivedBatch,
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
 use std::ops::Range;
 
-/// The limit of the local log.
+/// The same decompression limit as in the local log.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
 pub(crate) const NO_TIMESTAMP: i64 = -1;
@@ -25,7 +25,7 @@ pub(crate) struct Batch {
 }
 
 /// Checks frames and checksums, and that the offsets rise from `from` to at most `end`. The first batch may begin
-/// before `from`. The error is a reason for a message.
+/// before `from`. The error is a phrase for an error message.
 pub(crate) fn check(bytes: &Bytes, from: Offset, end: EndOffset) -> Result<Vec<Batch>, String> {
     let received = ReceivedBatches::parse(bytes.clone(), BatchLimits::NONE)
         .map_err(|error| format!("after offset {from} it has {error}"))?;
@@ -51,7 +51,7 @@ fn inspect(received: ReceivedBatch, position: usize) -> Result<Batch, BatchError
         let last = received.bytes().first_chunk::<8>().copied().unwrap_or_default();
         let base = Offset(i64::from_be_bytes(last));
         let max_timestamp = match record_times(received) {
-            // The message's own checksum was right.
+            // Accept a message that cannot be decompressed, because its own checksum was right.
             Err(BatchError::Compression { .. }) => NO_TIMESTAMP,
             times => largest(times?).unwrap_or(NO_TIMESTAMP),
         };

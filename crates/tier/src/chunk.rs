@@ -1,4 +1,4 @@
-//! Checked reads of a segment in the store. No byte is given out before its checksum was compared.
+//! Verified reads of a segment in the store. No byte is returned before its checksum is checked.
 
 use crate::batches::{self, Batch};
 use crate::error::{Error, ErrorKind, if_found};
@@ -15,8 +15,8 @@ use std::ops::Range;
 /// A chunk ends with the batch that reaches this size.
 pub const CHUNK_BYTES: usize = 4 << 20;
 
-/// The chunks that one request reads. A store may load each part of the upload that a range touches, so short ranges
-/// cost it several times their size.
+/// The number of chunks that one request reads. A store may load every upload part that a range touches, so short
+/// ranges cost it several times their size.
 pub const CHUNKS_PER_REQUEST: usize = 4;
 
 /// Whole batches of a segment in the store.
@@ -34,7 +34,7 @@ impl fmt::Debug for Chunk {
 }
 
 impl Chunk {
-    /// Reads chunks with one request. `each` gets one result for each number, in order and as soon as it is there.
+    /// Reads chunks with one request. `each` gets one result per chunk number, in order and as soon as it arrives.
     pub fn load(
         store: &dyn Store,
         place: &Place,
@@ -65,7 +65,8 @@ impl Chunk {
         }
     }
 
-    /// Checks the chunk's checksum, and each batch's frame, offsets and checksum. The error is a reason for a message.
+    /// Checks the chunk's checksum, and each batch's frame, offsets and checksum. The error is a phrase for an error
+    /// message.
     fn check(
         bytes: Bytes,
         segment: &Segment,
@@ -89,11 +90,12 @@ impl Chunk {
         self.bytes.len() + self.batches.capacity() * size_of::<Batch>()
     }
 
-    /// Whole batches from the one that has `from` (or the next), that begin before `upper`, and the next offset.
+    /// Returns whole batches that begin before `upper`, starting with the one that contains or follows `from`. Also
+    /// returns the next offset to read.
     ///
-    /// It passes over batches without records in front, as the local log does for consumers. The bytes are empty if no
-    /// batch fits, and the next offset is `from`. They are also empty if no batch with records is left, and the next
-    /// offset is the chunk's end, at most `upper`.
+    /// It skips leading batches without records, as the local log does for consumers. If no batch fits, the bytes are
+    /// empty and the next offset is `from`. If no batch with records is left, the bytes are empty and the next offset
+    /// is the chunk's end, at most `upper`.
     pub fn read(
         &self,
         from: Offset,
@@ -124,7 +126,7 @@ impl Chunk {
     ) -> Result<(Offset, i64, LeaderEpoch), Offset> {
         let may_have = |one: &&Batch| one.has_records && one.max_timestamp >= timestamp_ms;
         for batch in self.between(from, upper).filter(may_have) {
-            // A batch whose records cannot be read counts as a whole, as in the local log.
+            // If a batch's records cannot be read, use its first offset and largest timestamp, as the local log does.
             let times = ReceivedBatch::from_bytes(self.bytes.slice(batch.span.clone()))
                 .and_then(batches::record_times)
                 .unwrap_or_else(|_| vec![(batch.base.max(from), batch.max_timestamp)]);
@@ -147,11 +149,11 @@ impl Chunk {
     }
 }
 
-/// The start for a new replica, with the producers' state there: the first segment end at or after `leaders_start`
-/// that has a snapshot. Otherwise it is `leaders_start`, also before the first leader has written a manifest.
+/// The start offset for a new replica, and the producer snapshot there. This is the first segment end at or after
+/// `leaders_start` that has a snapshot. Without one, or without a manifest yet, it is `leaders_start`.
 ///
-/// It passes over a missing or damaged snapshot, and gives the error to `skipped`. The replica needs no record of the
-/// store, and the partition would otherwise stay short of replicas.
+/// A missing or damaged snapshot is skipped and reported to `skipped`, because the replica needs no record from the
+/// store, and failing would leave the partition under-replicated.
 pub fn replica_start(
     store: &dyn Store,
     place: &Place,

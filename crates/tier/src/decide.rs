@@ -16,11 +16,12 @@ pub(crate) fn drop_snapshots(manifest: &mut Manifest) {
     }
 }
 
-/// The offset from which the manifest does not belong to this log, after an unclean election.
+/// The offset at which the manifest diverges from this log after an unclean election, if it does.
 pub(crate) fn divergence(manifest: &Manifest, local: &Local) -> Option<Offset> {
     // The manifest's last leader cannot have known a later epoch.
     let later = local.epochs.iter().find(|one| one.epoch > manifest.leader_epoch);
-    // The local log no longer has these offsets, but its epochs cannot have fallen since.
+    // The local log no longer has these offsets, but epochs never decrease, so they cannot have had a higher epoch than
+    // its first one.
     let unknown = local.epochs.first().and_then(|first| {
         let above = manifest.epochs.iter().find(|one| one.epoch > first.epoch);
         above.filter(|one| one.start < local.start)
@@ -37,7 +38,7 @@ pub(crate) fn divergence(manifest: &Manifest, local: &Local) -> Option<Offset> {
     manifest.end().covers(limit).then_some(limit)
 }
 
-/// Takes the offsets from `limit` on out of the log, and keeps their segments in `cut`.
+/// Truncates the manifest at `limit`, and moves the removed segments to `cut`.
 ///
 /// The segments that stay keep their aborted transactions. Those hold the coordinator's decisions, also where the new
 /// log has lost the markers.
@@ -77,7 +78,7 @@ fn trim_epochs(manifest: &mut Manifest) {
 fn add_epochs(epochs: &mut Vec<EpochStart>, from: &[EpochStart], start: Offset, end: EndOffset) {
     for one in from.iter().filter(|one| end.covers(one.start.max(start))) {
         let start = one.start.max(start);
-        // An epoch without records gives way to the next.
+        // The next epoch replaces an epoch without records.
         epochs.pop_if(|last| last.start >= start);
         if epochs.last().is_none_or(|last| last.epoch != one.epoch) {
             epochs.push(EpochStart { epoch: one.epoch, start });
@@ -97,7 +98,7 @@ pub(crate) fn next_upload(manifest: &Manifest, local: &Local) -> Option<(Offset,
     (segment.end <= local.last_stable && !local.is_copy_disabled).then_some((from, *segment))
 }
 
-/// The start that the limits for both tiers ask for, if it has to move.
+/// The new start offset that total retention over both tiers requires, if it has to move.
 pub(crate) fn retained_start(manifest: &Manifest, local: &Local, now_ms: i64) -> Option<Offset> {
     // As in Kafka, a local segment whose first part is in the store adds nothing to the size. So no byte counts twice.
     let remote_end = manifest.end();
@@ -109,14 +110,15 @@ pub(crate) fn retained_start(manifest: &Manifest, local: &Local, now_ms: i64) ->
     let active_bytes = counted(active_base, local.active_bytes);
     let limit = local.last_stable.max(remote_end);
     let end = expired(remote.chain(beyond), active_bytes, limit, local.retention, now_ms)?;
-    // The records of a gap are older than those after it, and no consumer could get past it.
+    // Move the start past a following gap too, because its records are older than those after it, and no consumer could
+    // get past it.
     let next = manifest.segments.iter().find(|one| one.end > end);
     Some(end.next().max(next.map_or(local.start, |one| one.base)))
 }
 
 /// The offset before which the local log may delete everything.
 pub(crate) fn local_start(manifest: &Manifest, local: &Local, now_ms: i64) -> Offset {
-    // Until the metadata knows of the uploads, a missing manifest would not be noticed.
+    // Keep local data until the metadata records the uploads, because until then a missing manifest would go unnoticed.
     if !local.has_uploads {
         return manifest.start;
     }
@@ -130,8 +132,8 @@ pub(crate) fn local_start(manifest: &Manifest, local: &Local, now_ms: i64) -> Of
     end.map_or(manifest.start, EndOffset::next)
 }
 
-/// Kafka's retention over the end, size and time of each closed segment. Returns the end of the last one that goes,
-/// which is at most `limit`.
+/// Applies Kafka's retention to the end, size and time of each closed segment. Returns the end of the last expired
+/// segment, which is at most `limit`.
 fn expired(
     segments: impl Iterator<Item = (EndOffset, u64, i64)> + Clone,
     active_bytes: u64,

@@ -1,4 +1,4 @@
-//! The one error of tiered storage.
+//! The error type of tiered storage.
 
 use std::fmt::Display;
 
@@ -9,7 +9,7 @@ pub enum ErrorKind {
     NotFound,
     /// The condition of a write did not hold. An earlier try of the same write may be the reason.
     Conflict,
-    /// The store gave no answer, or an error that may pass. A write may have happened, or may still happen.
+    /// The store did not respond, or returned a transient error. A write may have happened, or may still happen.
     Unavailable,
     /// The operator has to change credentials, a setting or the store.
     Misconfigured,
@@ -21,13 +21,13 @@ pub enum ErrorKind {
     Local,
 }
 
-/// A failure, with a sentence for the operator that names the object and holds no secret.
+/// A failure, with a message for the operator that names the object and holds no secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
     /// The cause.
     pub kind: ErrorKind,
-    /// The sentence.
+    /// The message for the operator.
     pub message: String,
 }
 

@@ -18,17 +18,17 @@ use std::time::Duration;
 
 const TEMPORARY: &str = "~new-";
 
-/// A temporary file that has not changed for so long was left by a crash.
+/// A temporary file that has not changed for this long was left by a crash.
 const TEMPORARY_AGE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
-/// Keys share this many lock files. These are never removed, so they cannot lie in a topic's folder.
+/// Keys share this many lock files. These are never removed, so they cannot be in a topic's directory.
 const LOCKS: u32 = 256;
 
-/// A frozen broker may hold a lock, so the wait for one ends.
+/// The wait for a lock is bounded, because a frozen broker may hold it.
 const LOCK_PAUSE: Duration = Duration::from_millis(5);
 const LOCK_TRIES_MAX: usize = 2000;
 
-/// The tries to create a file while deletions remove its empty folders.
+/// The maximum attempts to create a file, because concurrent deletions may remove its empty parent directories.
 const CREATE_TRIES_MAX: usize = 3;
 
 /// Opens the store for `file:///PATH`. It does not touch the disk.
@@ -135,7 +135,7 @@ impl FileStore {
         }
     }
 
-    /// The folders between the root and a file, from the innermost on.
+    /// The directories between the root and a file, innermost first.
     fn folders<'a>(&self, path: &'a Path) -> Vec<&'a Path> {
         path.ancestors().skip(1).take_while(|folder| *folder != self.root.as_path()).collect()
     }
@@ -197,11 +197,11 @@ impl FileStore {
         }
         drop(lock);
         match sync_parent(path) {
-            // Another deletion has removed the folder.
+            // Another deletion has removed the directory.
             Err(error) if is_missing(&error) => {}
             synced => synced?,
         }
-        // It ends at the first folder that is not empty.
+        // This stops at the first directory that is not empty.
         let _ = self.folders(path).into_iter().try_for_each(fs::remove_dir);
         Ok(())
     }
@@ -269,7 +269,7 @@ fn sync_parent(path: &Path) -> io::Result<()> {
     File::open(path.parent().unwrap_or(path))?.sync_all()
 }
 
-/// At most `count_max` names of objects, and of folders that hold some. It removes old temporary files on its way.
+/// Lists at most `count_max` objects and non-empty directories. It also removes old temporary files.
 fn names(folder: &Path, count_max: usize) -> io::Result<Vec<String>> {
     let mut found = Vec::new();
     let entries = match fs::read_dir(folder) {

@@ -16,13 +16,14 @@ const VERSION: u64 = 1;
 
 pub(crate) const MANIFEST_BYTES_MAX: u64 = 64 << 20;
 
-/// Entries of `segments` and `cut` together. They leave a quarter of the largest manifest for the rest.
+/// The maximum number of entries in `segments` and `cut` together. This leaves a quarter of the manifest's size limit
+/// for the rest.
 pub(crate) const SEGMENTS_MAX: usize = 200_000;
 
-/// The size of an index or a snapshot, which is read whole.
+/// The size limit of an index or a snapshot, because each is read whole.
 const BLOB_BYTES_MAX: u64 = 1 << 30;
 
-/// The size of a segment's batches. No sum of such sizes overflows.
+/// The size limit of a segment's batches, so that no sum of sizes overflows.
 const SEGMENT_BYTES_MAX: u64 = 1 << 40;
 
 /// Reads and checks a partition's manifest.

@@ -23,18 +23,18 @@ pub(crate) struct Entry {
     pub length: u64,
     pub end: EndOffset,
     pub max_timestamp: i64,
-    /// A batch's own checksum omits its offset and epoch.
+    /// The chunk's checksum. It is needed because a batch's own checksum omits its offset and epoch.
     pub crc: u32,
 }
 
 /// The chunks and aborted transactions of a segment in the store.
 #[derive(Debug)]
 pub struct Index {
-    /// All chunks of the object, also those that an unclean election has cut off.
+    /// All chunks of the object, including those truncated after an unclean election.
     pub(crate) entries: Vec<Entry>,
     /// The segment's end in the manifest.
     end: EndOffset,
-    /// Sorted by marker. Each has the least first offset of itself and all later ones.
+    /// Sorted by marker offset. Each is paired with the lowest first offset among itself and all later ones.
     aborted: Vec<(Aborted, Offset)>,
 }
 

@@ -5,7 +5,7 @@
 //!
 //! - A local segment is deleted only after its copy was read back and a write of the manifest was confirmed.
 //! - An object is deleted only if a confirmed manifest does not name it, and no later one can.
-//! - Checksums lead from the manifest to each byte that is read.
+//! - A chain of checksums that starts at the manifest covers every byte that is read.
 //!
 //! Start reading at `uploader.rs`, which carries out the decisions of `decide.rs`. The crate has no threads, and only
 //! the store for `file://` reads a clock. All calls of a store block. The items are only for Headwater's own crates.

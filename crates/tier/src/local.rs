@@ -92,6 +92,7 @@ pub trait LocalLog {
     /// Opens the closed segment that ends at `end`, from the batch that has `from`, or the next one.
     fn open(&self, from: Offset, end: EndOffset) -> Result<Source, Error>;
 
-    /// Takes a confirmed manifest whose start has moved during an upload, so that DeleteRecords need not wait for that.
+    /// Reports a confirmed manifest whose start has moved during an upload, so that DeleteRecords need not wait for the
+    /// upload.
     fn start_moved(&self, manifest: Arc<Manifest>);
 }

@@ -15,19 +15,19 @@ const EXTENSIONS: [&str; 3] = ["log", "chunks", "snapshot"];
 /// The base and the term, which name the objects of a segment.
 pub(crate) type SegmentName = (Offset, u64);
 
-/// The folder of a partition in the store.
+/// The location of a partition's objects in the store.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Place {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// It is new each time that tiering is turned on for a topic, so no folder is used twice.
+    /// It is new each time that tiering is turned on for a topic, so no key prefix is used twice.
     pub tier_id: Uuid,
     /// The partition.
     pub partition: PartitionIndex,
 }
 
 impl Place {
-    /// The key of the folder, which ends in `/`.
+    /// The partition's key prefix, which ends in `/`.
     pub fn folder(&self) -> String {
         format!("topics/{}/{}/{}/", self.topic, self.tier_id, self.partition.0)
     }
@@ -56,7 +56,7 @@ fn object_name((base, term): SegmentName, extension: &str) -> String {
     format!("{:020}-{term}.{extension}", base.0)
 }
 
-/// The segment of an object in a partition's folder, if the name has exactly our form.
+/// Parses an object name in a partition's directory into its segment's name. `None` unless it has exactly our format.
 pub(crate) fn parse_object_name(text: &str) -> Option<SegmentName> {
     let (stem, extension) = text.split_once('.')?;
     let (base, term) = stem.split_once('-')?;
@@ -78,7 +78,7 @@ impl Blob {
         Self { bytes: bytes.len() as u64, crc: crc32c(bytes) }
     }
 
-    /// Reads the object, and checks that it is this one.
+    /// Reads the object, and verifies its size and checksum.
     pub(crate) fn read(self, store: &dyn Store, key: &str) -> Result<Bytes, Error> {
         let (bytes, _) = store.get(key, self.bytes)?;
         match Self::of(&bytes) == self {
@@ -127,15 +127,15 @@ pub struct EpochStart {
 /// The remote part of a partition, with all that a restore needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
-    /// Its folder.
+    /// The partition's location in the store.
     pub place: Place,
     /// The cluster that may change it.
     pub cluster_id: String,
     /// The epoch of the last leader that has claimed it.
     pub leader_epoch: LeaderEpoch,
-    /// Rises with each claim.
+    /// Increases each time that a leader claims the manifest.
     pub term: u64,
-    /// Rises with each write, so no content comes twice.
+    /// Increases with each write, so that no two writes have the same content.
     pub revision: u64,
     /// The start of the partition for clients. It may lie inside a segment, or in the local log.
     pub start: Offset,
@@ -143,7 +143,7 @@ pub struct Manifest {
     pub segments: Vec<Segment>,
     /// The epochs of those segments, sorted.
     pub epochs: Vec<EpochStart>,
-    /// Segments that an unclean election has taken out of the log. They are kept for the operator.
+    /// Segments that were truncated after an unclean election. They are kept for the operator.
     pub cut: Vec<Segment>,
     /// The topic's number of partitions.
     pub partitions: i32,

@@ -40,7 +40,7 @@ pub fn check_store(store: &dyn Store, cluster_id: &str, node_id: i32) -> Result<
     store.delete(&key)?;
     let (tried, deleted) = (try_conditions(store, &key), store.delete(&key));
     tried.and(deleted)?;
-    // This needs a permission of its own. The folder does not exist, so it costs one request.
+    // Listing needs its own permission. This prefix is empty, so the check costs one request.
     store.list("check/")?;
     if found.is_some() || if_allowed(store.put_if(KEY, encode(cluster_id), None))?.is_some() {
         return Ok(());
@@ -79,7 +79,7 @@ fn try_conditions(store: &dyn Store, key: &str) -> Result<(), Error> {
     if put("fourth", Some(&first))?.is_some() {
         return Err(unfit("has accepted an object's outdated version"));
     }
-    // Claims use the version of a read.
+    // Check that the version from a read works too, because claiming a manifest relies on that.
     let (bytes, version) = store.get(key, BYTES_MAX)?;
     if bytes != "third" || put("fifth", Some(&version))?.is_none() {
         return Err(unfit("does not read back an object's last version"));

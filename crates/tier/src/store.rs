@@ -15,10 +15,11 @@ pub struct Version {
     pub id: Option<String>,
 }
 
-/// Gives the next bytes of an upload, and `None` at the end.
+/// Returns the next bytes of an upload, and `None` at the end.
 pub type Parts<'a> = dyn FnMut() -> Result<Option<Bytes>, Error> + 'a;
 
-/// Is told the size of each piece of an upload or a check. It may block, and its error ends the work.
+/// A throttling callback that gets the size of each piece of an upload or a verification. It may block, and its error
+/// aborts the work.
 pub(crate) type Pace<'a> = dyn FnMut(usize) -> Result<(), Error> + 'a;
 
 /// An object store below one prefix. Keys are relative, with `/` between their parts.
@@ -31,8 +32,8 @@ pub trait Store: Send + Sync {
     /// Reads exactly this range. An object that is too short counts as damaged.
     fn get_range(&self, key: &str, range: Range<u64>) -> Result<Bytes, Error>;
 
-    /// Reads adjacent ranges from `start` on, and gives each to `each` as soon as it is there. A store that can do so
-    /// sends one request.
+    /// Reads adjacent ranges from `start` on, and passes each to `each` as soon as it arrives. A store uses a single
+    /// request if it can.
     fn get_ranges(
         &self,
         key: &str,
@@ -57,7 +58,7 @@ pub trait Store: Send + Sync {
     /// The sorted names directly below `folder`, which is empty or ends in `/`. The names of folders end in `/`.
     fn list(&self, folder: &str) -> Result<Vec<String>, Error>;
 
-    /// Deletes an object. A missing one is no error.
+    /// Deletes an object. A missing object is not an error.
     fn delete(&self, key: &str) -> Result<(), Error>;
 }
 

@@ -8,7 +8,7 @@ use crate::owner::check_owner;
 use crate::store::Store;
 use headwater_types::{LeaderEpoch, PartitionIndex, Uuid};
 
-/// The tries to take a manifest from a leader that still writes it.
+/// The maximum attempts to take over a manifest from a leader that still writes it.
 const TAKE_OVER_TRIES_MAX: usize = 5;
 
 /// The names and tier ids of the topics in the store, by listing alone.
@@ -99,7 +99,7 @@ pub fn delete_topic(
     Ok(true)
 }
 
-/// The partitions that have a folder, in their order.
+/// The partitions that have a directory in the store, in order.
 fn places(store: &dyn Store, name: &str, tier_id: Uuid) -> Result<Vec<Place>, Error> {
     // The name may come from a request.
     if matches!(name, "" | "." | "..") || name.contains('/') {

@@ -73,7 +73,7 @@ struct Chunker {
 }
 
 impl Chunker {
-    /// The error is a reason for a message.
+    /// Reads and checks the next chunk. The error is a phrase for an error message.
     fn next_chunk(&mut self) -> Result<Option<Bytes>, String> {
         let bytes = Bytes::from(self.read().map_err(|error| error.to_string())?);
         let batches = batches::check(&bytes, self.next, self.local.end)?;

@@ -1,4 +1,4 @@
-//! A leader's work on one partition's folder in the store.
+//! A leader's uploads and deletions for one partition in the store.
 //!
 //! The uploader claims the manifest before anything else, and again after each error. A claim is a conditional write
 //! with a new term. So a write whose outcome was unknown has either happened before it, or can no longer happen.
@@ -30,11 +30,11 @@ pub struct Step {
     pub has_more: bool,
     /// The size of the objects that this step has added.
     pub uploaded_bytes: u64,
-    /// Sentences for the log.
+    /// Messages for the broker's log.
     pub notes: Vec<Note>,
 }
 
-/// A sentence for the log.
+/// A message for the broker's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
     /// Records were deleted as the user wants.
@@ -52,15 +52,16 @@ pub struct Uploader {
     claim: Option<Claim>,
     /// The last confirmed revision, or 0.
     revision: u64,
-    /// The start, the end and the local start of the last good step.
+    /// The start, the end and the local start of the last successful step.
     reported: Option<(Offset, EndOffset, Offset)>,
     /// Set by each upload, so that neither a backlog nor a failing upload holds up deletions.
     cleans_next: bool,
-    /// They wait for the next good step, because the write that they describe may happen in a failed one.
+    /// Log messages that wait for the next successful step, because the write that they describe may happen in a failed
+    /// one.
     notes: Vec<Note>,
 }
 
-/// One term.
+/// This leader's ownership of the manifest during one term.
 #[derive(Debug)]
 struct Claim {
     manifest: Arc<Manifest>,
@@ -97,7 +98,8 @@ impl Uploader {
     /// store. `pace` is called with the size of each piece of an upload or its check, may block, and ends the step with
     /// its error.
     ///
-    /// A claim after an error does not count if it brings no news. So a lasting problem fails every step.
+    /// A claim after an error counts as the step's work only if it changes the reported offsets. So a persistent
+    /// problem fails every step.
     pub fn step(
         &mut self,
         store: &dyn Store,
@@ -163,7 +165,8 @@ impl Uploader {
         Ok(Claim { manifest, version, is_waiting, is_listed: false, unnamed: BTreeSet::new() })
     }
 
-    /// Refuses if there has been a manifest. A new one would hide the records in the store, and then delete them.
+    /// Creates the first manifest. Fails if there has ever been one, because a new one would hide the records in the
+    /// store, and then delete them.
     fn first_manifest(&self, store: &dyn Store, local: &Local) -> Result<Manifest, Error> {
         let key = self.place.manifest_key();
         check_owner(store, &self.cluster_id)?;
@@ -245,7 +248,8 @@ impl Uploader {
             return Ok(if claim.clean(store)? { Work::Done } else { Work::Idle });
         };
         self.cleans_next = true;
-        // An upload may take minutes. If each DeleteRecords ended it, frequent ones would stop all uploads.
+        // An upload may take minutes, so move the start during it. If each DeleteRecords aborted the upload, frequent
+        // ones would stop all uploads.
         let mut before_piece = |bytes: usize| -> Result<(), Error> {
             pace(bytes)?;
             if self.follow_wanted_start(claim, store, &log.state()?)? {
@@ -355,7 +359,7 @@ fn copy(
         Ok((next, bytes))
     });
     if copied.is_err() {
-        // No write of a manifest has named them. If this fails too, a later term deletes them as orphans.
+        // No manifest has named these objects. If deleting them fails too, a later term deletes them as orphans.
         let _ = place.delete(store, name);
     }
     copied

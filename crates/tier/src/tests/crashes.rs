@@ -1,4 +1,4 @@
-//! A seeded history of three replicas, with each kind of trouble at each call of the store in turn.
+//! A seeded history of three replicas, which injects each kind of fault at each store call in turn.
 
 use super::log::Log;
 use super::memory::{Hooked, Memory, Outcome};
@@ -20,7 +20,7 @@ enum Trouble {
     Error(Outcome),
     /// The leader dies after the call.
     Crash,
-    /// Another leader works before the call, and the old one then runs on.
+    /// The leader freezes before the call while another leader takes over, and then resumes.
     Freeze,
 }
 
@@ -183,7 +183,7 @@ impl Cluster {
     }
 }
 
-/// Returns the number of calls that can have trouble.
+/// Runs one history. Returns the number of calls at which a fault can be injected.
 fn run(seed: u64, trouble: (usize, Trouble)) -> usize {
     let (store, mut cluster) = (new_store(), Cluster::new(seed, trouble));
     for _ in 0..ROUNDS {
@@ -203,7 +203,7 @@ fn run(seed: u64, trouble: (usize, Trouble)) -> usize {
         }
     }
     let (calls, end) = (cluster.calls, cluster.end());
-    // A last term without trouble uploads everything, and leaves no orphan.
+    // A last term without faults uploads everything, and leaves no orphan.
     (cluster.trouble.0, cluster.leader) = (0, None);
     cluster.logs.iter_mut().for_each(Log::roll);
     cluster.produce();

@@ -17,7 +17,7 @@ pub struct Log {
     /// The first offset of each segment. The last is that of the active one.
     pub bases: Vec<i64>,
     pub aborted: Vec<Aborted>,
-    /// So many offsets at the end are not stable.
+    /// The number of unstable offsets at the end of the log.
     pub unstable: i64,
     /// The ends, all epochs and the settings.
     pub local: Local,

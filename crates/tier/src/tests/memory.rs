@@ -102,7 +102,7 @@ impl Store for Memory {
     }
 }
 
-/// The moment of a call's effect.
+/// Whether a call fails, and when it takes effect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Succeeds,
@@ -114,7 +114,7 @@ pub enum Outcome {
 
 type Hook<'a> = Box<dyn FnMut() -> Outcome + Send + 'a>;
 
-/// Asks a hook before each call.
+/// A store that runs a hook to decide each call's outcome.
 pub struct Hooked<'a> {
     store: &'a Memory,
     hook: Mutex<Hook<'a>>,

@@ -103,7 +103,7 @@ fn read_all(store: &dyn Store, manifest: &Manifest) -> Result<Vec<u8>, Error> {
     Ok(all)
 }
 
-/// The partition's folder holds the manifest, the objects of its entries, and nothing else.
+/// Asserts that the partition's directory holds the manifest, the objects of its entries, and nothing else.
 fn assert_no_orphans(store: &dyn Store, manifest: &Manifest) {
     let mut expected = vec!["manifest.json".to_owned()];
     for one in manifest.segments.iter().chain(&manifest.cut) {

@@ -119,7 +119,7 @@ fn two_unclean_elections_cut_the_manifest_and_keep_the_objects() {
         assert_no_orphans(&store, &manifest);
     }
 
-    // The records that a still shorter log takes next must not count as deleted.
+    // If an even shorter log is elected, its next records must not count as deleted.
     assert_eq!(Leader::new(4, first.log.replica(4)).settle(&store).start, Offset(4));
 }
 
