@@ -4,7 +4,7 @@ use bytes::Bytes;
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-/// The memory of the buffers that wait for their next use.
+/// The memory limit for idle buffers.
 const SPARE_BYTES_MAX: usize = 32 << 20;
 /// Smaller buffers are left to the allocator.
 const BUFFER_BYTES_MIN: usize = 1 << 20;
@@ -24,7 +24,7 @@ impl Buffers {
         found.unwrap_or_else(|| Vec::with_capacity(length + length / 16))
     }
 
-    /// The buffer returns when the last slice of these bytes is dropped.
+    /// Wraps a buffer in `Bytes`. It returns to the pool when the last slice is dropped.
     pub fn lend(&self, buffer: Vec<u8>) -> Bytes {
         if buffer.len() < BUFFER_BYTES_MIN {
             return Bytes::from(buffer);

@@ -1,4 +1,4 @@
-//! Builds the client of a cloud.
+//! Builds the client for a cloud object store.
 
 use crate::explain::cause;
 use crate::options::{Cloud, Options, refuse, target};
@@ -19,7 +19,7 @@ use std::time::Duration;
 /// The broker retries with a backoff of its own, and reports the problem meanwhile.
 const RETRIES_MAX: usize = 2;
 
-/// No retry begins later. A request ends after 30 s, or as the option `timeout` says.
+/// No retry begins after this time. Each request times out after 30 s, unless the option `timeout` says otherwise.
 const RETRY_TIME_MAX: Duration = Duration::from_secs(45);
 
 /// Makes the store for an `s3://`, `gs://` or `az://` URL. It sends no request and starts no thread.
@@ -71,7 +71,8 @@ fn build(cloud: Cloud, options: &Options) -> object_store::Result<Box<dyn Object
 
 /// Makes the library retry each request whose connection broke. MinIO closes one after each status 412.
 ///
-/// A conditional write that has acted already is then a conflict, which callers take for an unknown outcome.
+/// Retrying a conditional write that has already succeeded then gives a conflict, which callers treat as an unknown
+/// outcome.
 #[derive(Debug)]
 struct Reconnecting;
 

@@ -1,13 +1,14 @@
-//! The meaning of a store's errors.
+//! Classifies and explains a store's errors.
 //!
-//! A message has only the status, the code and the first line of an answer's text. The rest may repeat tokens and keys.
+//! A message has only the status, the code and the first line of the response's text, because the rest may echo tokens
+//! and keys.
 
 use headwater_tier::internal::{Error, ErrorKind};
 use object_store::Error as Failure;
 
 const MESSAGE_CHARS_MAX: usize = 300;
 
-/// The library asks these hosts for a login if it has none.
+/// The instance metadata hosts that the library asks for credentials if it has none.
 const MACHINE_LOGINS: [&str; 2] = ["//169.254.169.254/", "//metadata.google.internal/"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

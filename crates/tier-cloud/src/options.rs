@@ -9,7 +9,7 @@ use object_store::signer::Url;
 use std::collections::BTreeMap;
 use std::str::FromStr;
 
-/// By the library's main name of each option. They hold secrets.
+/// Option values by the library's canonical option name. They include secrets.
 pub(crate) type Options = BTreeMap<String, String>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,7 +39,7 @@ const AMAZON_LOGIN: &[&str] = &[
     "aws_container_credentials_full_uri",
 ];
 
-/// The servers of the stores, in the order in which the library prefers them.
+/// The endpoint options, in the library's order of precedence.
 const ENDPOINTS: [&str; 4] =
     ["aws_endpoint_url_s3", "aws_endpoint", "google_base_url", "azure_storage_endpoint"];
 
@@ -51,7 +51,7 @@ const OTHER_URLS: [&str; 5] = [
     "azure_msi_endpoint",
 ];
 
-/// Without the second option, the library would ignore the first in silence.
+/// Pairs of options in which the library would silently ignore the first without the second.
 const NEEDS: [(&str, &str); 3] = [
     ("aws_sse_kms_key_id", "aws_server_side_encryption"),
     ("aws_sse_customer_key_base64", "aws_server_side_encryption"),
@@ -71,7 +71,7 @@ impl Cloud {
     }
 
     /// The environment variables, in lower case. A group is read only if the settings have none of its options, so a
-    /// key from the settings never meets a token from the environment.
+    /// key from the settings is never combined with a token from the environment.
     fn variables(self) -> &'static [&'static [&'static str]] {
         match self {
             Self::Amazon => &[
@@ -190,7 +190,7 @@ fn given(cloud: Cloud, bucket: &str, settings: &StoreSettings) -> Result<Options
         let known = pair.split_once('=').and_then(|(name, value)| {
             Some((cloud.main_name(&name.trim().to_lowercase())?, value.trim().to_owned()))
         });
-        // After a comma in a secret, even the name is a part of that secret.
+        // Do not quote the name, because after a comma in a secret it is part of that secret.
         let Some((name, value)) = known else {
             let reason = format!("entry {} is not name=value with a name for this store", at + 1);
             return Err(refuse("options", &reason));
@@ -218,7 +218,7 @@ fn given(cloud: Cloud, bucket: &str, settings: &StoreSettings) -> Result<Options
     Ok(options)
 }
 
-/// The library panics on a value that cannot stand in a header or a URL.
+/// Rejects values that are invalid in a header or a URL, because the library panics on them.
 fn check_values(options: &mut Options) -> Result<(), Error> {
     for (name, value) in options.iter_mut() {
         let name = name.as_str();
@@ -262,7 +262,7 @@ fn add_defaults(cloud: Cloud, options: &mut Options) {
     let has_key = options.contains_key(KEY_ID) || options.contains_key(ACCOUNT_KEY);
     for (name, applies) in [
         ("allow_http", is_http),
-        // No request uses TLS, so the system need not have authorities.
+        // No request uses TLS, so the system needs no CA certificates.
         ("disable_system_certificates", is_http && has_key),
         // Each call deletes one object, and not every store has DeleteObjects.
         ("aws_disable_bulk_delete", cloud == Cloud::Amazon),

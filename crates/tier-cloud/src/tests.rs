@@ -131,7 +131,8 @@ fn objects_of_any_size_are_written_read_and_listed() {
     runtime.block_on(async move { drop(store) });
 }
 
-/// A store whose server gives each request this status and body, and the first line of each request.
+/// A store whose server responds to every request with this status and body. The receiver gets each request's first
+/// line.
 fn answering(status: u16, body: String) -> (Arc<dyn Store>, mpsc::Receiver<String>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
