@@ -17,15 +17,15 @@ use headwater_types::{BrokerId, Now};
 /// One of the connections to another broker. Requests on different ones do not wait for each other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum PeerConnection {
-    /// For fetches that bring records. The leader may hold them until there are some.
+    /// For fetches of records. The leader may delay the response until it has some.
     Records,
-    /// For fetches that only say how far this broker holds the leader's records. They are answered at once.
+    /// For fetches that only report this follower's position. The leader responds at once.
     Reports,
-    /// For questions to coordinators of transactions. These may wait for markers.
+    /// For verification requests to transaction coordinators. These may wait for markers.
     Verifications,
     /// For the markers that end transactions.
     Markers,
-    /// For the transactional ids that a warning names.
+    /// For looking up the transactional ids in warnings about blocked partitions.
     TransactionalIds,
 }
 
@@ -39,7 +39,7 @@ pub enum PeerRequest {
     ListTransactions(ListTransactionsRequest),
 }
 
-/// The answer to a [`PeerRequest`] of the same name.
+/// The response to the [`PeerRequest`] of the same name.
 #[derive(Debug)]
 #[expect(missing_docs, reason = "each variant is the API of its name")]
 pub enum PeerResponse {
@@ -49,27 +49,27 @@ pub enum PeerResponse {
     ListTransactions(ListTransactionsResponse),
 }
 
-/// A request for another broker. [`Node::answered`] takes its answer. If another request is
-/// under way over the same connection, this one takes its place: the answer to the other one is not wanted any more.
+/// A request for another broker. Pass its response to [`Node::answered`]. It replaces any request in flight on the same
+/// connection, whose response is no longer needed.
 #[derive(Debug)]
 pub struct Ask {
     /// The other broker.
     pub broker: BrokerId,
-    /// Over which connection.
+    /// The connection to use.
     pub connection: PeerConnection,
-    /// Names the request when the answer comes.
+    /// Matches the response to this request.
     pub number: u64,
-    /// How long the answer may take, in ms.
+    /// The timeout for the response, in ms.
     pub timeout_ms: u64,
-    /// Bytes of the largest answer to take.
+    /// The maximum size of the response, in bytes.
     pub answer_bytes_max: usize,
     /// The shell sends it in the newest version that both brokers know.
     pub request: PeerRequest,
 }
 
 impl Node {
-    /// Another broker has answered an [`Ask`], or cannot be reached for the reason given. May write to disk, and therefore
-    /// block for a while.
+    /// Handles the response to an [`Ask`], or the reason why the other broker is unreachable. May write to disk, and
+    /// therefore block for a while.
     pub fn answered(
         &self,
         ask: &Ask,
@@ -92,7 +92,7 @@ impl Node {
                 self.blocked.answered(&response, self.facts())
             }
             Err(problem) => match ask.request {
-                // The warning comes without the id.
+                // The warning is logged without the transactional id.
                 PeerRequest::ListTransactions(_) => {}
                 PeerRequest::Fetch(_) => {
                     self.fetch_answered(broker, connection, number, Err(problem), now, out)

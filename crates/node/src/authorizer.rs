@@ -2,7 +2,7 @@
 
 use crate::context::RequestContext;
 
-/// What a request wants to do to a resource, in Kafka's words (KIP-11 and successors).
+/// An operation on a resource, with Kafka's names (KIP-11 and successors).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[expect(missing_docs, reason = "the names are Kafka's and say it all")]
 pub enum Operation {
@@ -36,7 +36,7 @@ impl Operation {
     }
 }
 
-/// What an operation is done to.
+/// The target of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Resource<'a> {
     /// The cluster as a whole.
@@ -52,15 +52,15 @@ pub enum Resource<'a> {
 /// The verdict on one operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It may be done.
+    /// The operation is allowed.
     Allowed,
-    /// It must be answered with the resource's authorization error.
+    /// The operation must fail with the resource's authorization error.
     Denied,
 }
 
 /// Decides on every operation of every request.
 pub trait Authorizer: Send + Sync {
-    /// Whether whoever stands behind `context` may do `operation` to `resource`.
+    /// Whether the client of `context` may perform `operation` on `resource`.
     fn authorize(
         &self,
         context: &RequestContext,
@@ -69,7 +69,7 @@ pub trait Authorizer: Send + Sync {
     ) -> Verdict;
 }
 
-/// Allows everything: what Kafka does without an authorizer.
+/// Allows everything, as Kafka does without an authorizer.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AllowAll;
 

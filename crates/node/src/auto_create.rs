@@ -1,7 +1,7 @@
-//! Topics that come into being because somebody asked for them.
+//! Automatic topic creation.
 //!
-//! As in Kafka with KRaft, the request that asks is answered "unknown topic" and the client asks
-//! again; by then the controller has created it.
+//! As in Kafka with KRaft, the triggering request gets "unknown topic" and the client retries. By then the controller
+//! has created the topic.
 
 use crate::call::Call;
 use crate::coordinators::internal_topic;
@@ -9,11 +9,11 @@ use crate::quotas::Excess;
 use headwater_metadata::command::{Command, CreateTopics, NewTopic};
 use headwater_protocol::wire::Str;
 
-/// Topics that one request may bring into being; the rest is left to the client's next try.
+/// The maximum number of topics that one request creates. The client's retry creates the rest.
 const CREATED_AT_ONCE_MAX: usize = 1000;
 
-/// Asks the controller for topics that were asked for by name and are missing. The caller has checked
-/// the names, the broker's settings and the sender's rights.
+/// Asks the controller to create the missing topics that a request names. The caller has checked the names, the
+/// broker's settings and the sender's permissions.
 pub(crate) fn create(call: &mut Call<'_>, missing: Vec<Str>) {
     if missing.is_empty() {
         return;
@@ -30,7 +30,7 @@ pub(crate) fn create(call: &mut Call<'_>, missing: Vec<Str>) {
         .into_iter()
         .take(CREATED_AT_ONCE_MAX)
         .map(|name| {
-            // The first client that looks at an internal topic must not make it other than its coordinator needs it.
+            // An internal topic needs its coordinator's settings, even if a client triggers its creation.
             let internal = internal_topic(&name, call.node.server(), &call.view.image);
             internal.unwrap_or_else(|| NewTopic { name: name.to_string(), ..usual.clone() })
         })

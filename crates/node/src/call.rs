@@ -1,4 +1,4 @@
-//! One request on its way: what a handler may look at and ask for.
+//! One request in progress: the state that its handler can read, and the effects that it can request.
 
 use crate::context::RequestContext;
 use crate::login::Login;
@@ -21,34 +21,34 @@ use headwater_types::{ErrorCode, Now, PartitionIndex, Ticket};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-/// What a handler says.
+/// A handler's result.
 pub enum Answer<T> {
-    /// Here is the response.
+    /// The response is ready.
     Now(T),
     /// Nothing is to be sent (acks=0).
     Silent,
-    /// The connection must be closed, as Kafka does where no answer can be given.
+    /// The connection must be closed, as Kafka does when no response is possible.
     Close,
     /// The response comes later.
     Later {
-        /// What waits; its ticket is that of [`Call::ticket`].
+        /// The parked request. Its ticket comes from [`Call::ticket`].
         parked: Box<dyn Parked<Response = T>>,
         /// When it is resumed with [`Wake::Deadline`], on the monotonic clock.
         deadline_ms: Option<u64>,
     },
 }
 
-/// A handler's surroundings.
+/// The context in which a handler runs.
 pub struct Call<'a> {
     /// The broker.
     pub node: &'a Node,
-    /// The cluster as it stood when the request was taken up; for a request that is resumed, the newest.
+    /// The cluster's state when handling began. A resumed request gets the newest state.
     pub view: Arc<View>,
-    /// The time when the request was taken up.
+    /// The time when handling began.
     pub now: Now,
-    /// Who sent it.
+    /// The sender of the request.
     pub context: &'a RequestContext,
-    /// In which version.
+    /// The API version of the request.
     pub api_version: i16,
     /// The login of a connection on a SASL listener. A resumed request does not get it.
     pub(crate) login: Option<&'a mut Login>,
@@ -58,11 +58,11 @@ pub struct Call<'a> {
     pub(crate) out: &'a mut Outbox,
     pub(crate) tickets: &'a mut ParkedTable,
     pub(crate) ticket: Option<Ticket>,
-    /// Requests of which API may begin while this one waits.
+    /// The API whose requests may begin while this one waits.
     pub(crate) lets_pass: Option<ApiKey>,
     /// Whether this is a produce that waits for a sync.
     pub(crate) waits_for_sync: bool,
-    /// Name and version of the client software, when this request tells them.
+    /// Name and version of the client software, if this request reports them.
     pub(crate) software: Option<(Str, Str)>,
     files: Vec<FileSlice>,
 }
@@ -104,20 +104,19 @@ impl<'a> Call<'a> {
         self.ticket
     }
 
-    /// Lets requests of one API that come behind this one on its connection begin while it waits. All
-    /// others begin when it was answered.
+    /// Lets later requests of one API on this connection begin while this request waits. All others begin after its
+    /// response.
     ///
-    /// A handler may do so once its request has taken effect and only the confirmation is missing. The
-    /// answers to the others must tell of nothing but their own outcome, because what they tell is decided
-    /// before this request is answered.
+    /// A handler may call this once its request has taken effect and only the confirmation is missing. The later
+    /// responses must report only their own outcome, because their content is decided before this request is answered.
     pub fn let_pass(&mut self, api: ApiKey) {
         self.lets_pass = Some(api);
     }
 
-    /// The partition of a topic by name, if it is held here.
+    /// Finds a partition that this broker hosts, by topic name.
     ///
     /// # Errors
-    /// Kafka's code for one that is unknown, or held by another broker.
+    /// The partition is unknown, or this broker does not host it.
     pub fn held_partition(&self, topic: &str, partition: i32) -> Result<Arc<Partition>, ErrorCode> {
         let topic = self.view.image.topic_named(topic).ok_or(ErrorCode::UnknownTopicOrPartition)?;
         match self.view.partition(topic.id, partition) {
@@ -129,17 +128,17 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Hands a command to the controller; this request is resumed with the answer.
+    /// Sends a command to the controller. This request is resumed with the reply.
     pub fn command(&mut self, command: Command) {
         debug_assert!(!Extension::is_inside(&command), "`Call::extension` checks the level");
         let reply_to = self.ticket();
         self.out.push(Effect::Command { reply_to, command });
     }
 
-    /// The same for a command that is newer than [`Command`].
+    /// Like `command`, for a command that is newer than [`Command`].
     pub fn extension(&mut self, extension: Extension) {
         let reply_to = self.ticket();
-        // An older controller could not read the command, and so could not name the remedy.
+        // Check here, because an older controller could not decode the command or explain how to fix the problem.
         if let Some(ticket) = reply_to
             && let Err(error) = check_nodes_support(&self.view.image, extension.level())
         {
@@ -148,7 +147,7 @@ impl<'a> Call<'a> {
         self.out.push(Effect::Command { reply_to, command: extension.into() });
     }
 
-    /// Hands a command to the controller whose answer nobody waits for.
+    /// Sends a command to the controller without waiting for the reply.
     pub fn command_and_forget(&mut self, command: Command) {
         self.out.push(Effect::Command { reply_to: None, command });
     }
@@ -159,7 +158,7 @@ impl<'a> Call<'a> {
         self.out.push(Effect::Job { reply_to, job });
     }
 
-    /// Puts a range of a file into the response: the part to place among the records.
+    /// Attaches a file range to the response. Returns the part to insert into the records.
     pub fn file_part(&mut self, slice: FileSlice) -> RecordsPart {
         let length = slice.length;
         let token = u32::try_from(self.files.len()).unwrap_or(u32::MAX);
@@ -167,7 +166,7 @@ impl<'a> Call<'a> {
         RecordsPart::External { token, length }
     }
 
-    /// Encodes a response with the delay that quotas ask of the client.
+    /// Encodes a response with the client's throttle time.
     fn respond<R: Request>(
         &mut self,
         mut response: R::Response,
@@ -182,8 +181,8 @@ impl<'a> Call<'a> {
         self.encode::<R>(&response)
     }
 
-    /// Encodes a response to this request; `None` if it cannot be said in the request's version,
-    /// which closes the connection.
+    /// Encodes a response to this request. Returns `None` if the request's version cannot express it, which closes the
+    /// connection.
     ///
     /// A field that the version lacks must have its default, unless Kafka calls the field ignorable. So a
     /// handler leaves such a field alone (the epoch of ListOffsets before version 4).
@@ -199,7 +198,7 @@ impl<'a> Call<'a> {
     }
 }
 
-/// What became of a request, whichever API it was of.
+/// The outcome of handling a request of any API.
 pub(crate) enum Step {
     Ready(Reply),
     Silent,
@@ -210,7 +209,7 @@ pub(crate) enum Step {
 /// Sets the `throttle_time_ms` of a response.
 type SetDelay<R> = fn(&mut <R as Request>::Response, i32);
 
-/// Decodes a request, runs its handler and encodes what it says.
+/// Decodes a request, runs its handler and encodes the response.
 pub(crate) fn run<R: Request + 'static>(
     call: &mut Call<'_>,
     reader: &mut Reader,
@@ -242,7 +241,7 @@ impl<R: Request> ParkedReply for Typed<R> {
             Progress::Done(response) => Answer::Now(response),
             Progress::Handled(answer) => answer,
             Progress::Waits => {
-                // What was read for an answer that is not given yet goes back.
+                // Release the file slices, because no response is sent yet.
                 call.files.clear();
                 return Resumed::Waits;
             }
@@ -269,7 +268,7 @@ impl<R: Request> ParkedReply for Typed<R> {
     }
 }
 
-/// The reason of a timeout while the quorum has no leader.
+/// The error message for a timeout while the quorum has no leader.
 const NO_QUORUM: &str = "There is no active controller at present. An election needs most of the voters. A change may \
                          still take effect.";
 
@@ -288,9 +287,8 @@ impl<T: 'static, F> AwaitCommand<T, F>
 where
     F: FnMut(&mut Call<'_>, Wake) -> T + Send + 'static,
 {
-    /// Parks a request until its command is decided. `finish` is called once, with
-    /// [`Wake::Command`] or, should the controller be silent past the deadline, with
-    /// [`Wake::Deadline`].
+    /// Parks a request until its command is decided. `finish` is called once: with [`Wake::Command`], or with
+    /// [`Wake::Deadline`] if the controller does not reply in time.
     pub fn park(deadline_ms: Option<u64>, finish: F) -> Answer<T> {
         Answer::Later { parked: Box::new(Self { finish, response: PhantomData }), deadline_ms }
     }

@@ -1,5 +1,5 @@
-//! Keeps the replicas on this broker and the metadata in agreement: tells the controller their folders, discards the logs
-//! that have to go, and lists the ones that the metadata does not know.
+//! Keeps this broker's replicas consistent with the metadata: reports their log directories to the controller, discards
+//! obsolete logs, and lists stray logs.
 
 use crate::facts::{DiscardReason, Fact, Replica};
 use crate::folder::Folder;
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::{Arc, Weak};
 
-/// How often the controller is told of folders at most, in ms: it may take that long to decide.
+/// The minimum time between two reports of log directories, in ms. The controller may need that long to process one.
 const TELL_DIRECTORIES_EVERY_MS: u64 = 2_000;
 
 /// Logs that one task discards. Each takes a few syncs, and other background work waits meanwhile.
@@ -28,14 +28,14 @@ pub(crate) struct Chores(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    /// Since the idle partitions were last visited.
+    /// The number of ticks since the idle partitions were last visited.
     ticks: u64,
-    /// When the controller was last told of folders, on the monotonic clock.
+    /// When log directories were last reported to the controller, on the monotonic clock.
     directories_told_ms: Option<u64>,
     /// Lives as long as the task that discards logs.
     discarding: Weak<()>,
     has_listed_strays: bool,
-    /// Logs of deleted topics that the start has found. They wait for the registration.
+    /// Logs of deleted topics that were found at startup. They are removed once the broker has registered.
     left_over: Vec<(Arc<Folder>, LogIdentity)>,
 }
 
@@ -53,11 +53,11 @@ impl State {
 }
 
 impl Node {
-    /// Tells each partition the time, and begins the work that is due for it. One visit does all of it, because an idle
-    /// partition costs most when it is fetched from memory.
+    /// Ticks each partition, and starts its due work. One pass does everything, because the main cost of an idle
+    /// partition is loading it from memory.
     pub(crate) fn tick_partitions(&self, view: &View, now: Now, out: &mut Outbox) {
         let (mut misplaced, mut discarded, mut gone) = (Vec::new(), Vec::new(), Vec::new());
-        // Before that the metadata may be old.
+        // Until the broker has registered, its metadata may be stale.
         let is_registered = self.is_registered(&view.image);
         let mut review = self.begin_review(view, now);
         let visits_idle =
@@ -87,7 +87,7 @@ impl Node {
                     None => {}
                 }
             }
-            // A fenced broker may not have told the controller the list of its last run yet.
+            // A fenced broker may not have reported the unsynced topics of its last run to the controller yet.
             view.image.broker(self.me()).filter(|me| is_registered && !me.fenced).map(|_| wanted)
         });
         if let Some(review) = review {
@@ -100,7 +100,7 @@ impl Node {
         }
     }
 
-    /// Tells the controller which folders hold replicas, where it believes otherwise (KIP-858).
+    /// Reports the log directories of replicas for which the controller has another one on record (KIP-858).
     fn tell_directories(&self, mut replicas: Vec<ReplicaDirectory>, now: Now, out: &mut Outbox) {
         let told_ms = &mut self.chores.0.lock().directories_told_ms;
         let is_recent = |at_ms| now.monotonic_ms.saturating_sub(at_ms) < TELL_DIRECTORIES_EVERY_MS;
@@ -130,7 +130,7 @@ impl Node {
         out.push(Effect::Task { pool: Pool::Background, task });
     }
 
-    /// Removes the logs of deleted topics that no partition has taken up. A crash during a deletion leaves such logs.
+    /// Removes the logs of deleted topics that no partition owns. A crash during a deletion leaves such logs.
     pub(crate) fn remove_left_over(&self, old: &View, image: &Image, out: &mut Outbox) {
         if self.is_registered(&old.image) {
             return;
@@ -199,7 +199,7 @@ impl Node {
     fn list_strays(&self, folder: &Folder) {
         let view = self.view();
         for found in folder.log_folder().found() {
-            // By name, because a new topic may have taken the place of the one that was found.
+            // Look up by name, because a new topic may have replaced the one that was found.
             let topic = view.image.topic_named(&found.topic);
             let is_held =
                 topic.and_then(|topic| view.partition(topic.id, found.partition.0)).is_some();

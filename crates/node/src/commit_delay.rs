@@ -1,19 +1,19 @@
 //! Decides whether a group commit waits for more appends.
 //!
-//! A producer with five requests in flight sends the next five when it gets the answers. If a commit begins with the
-//! first of them, the other four miss it, and from then on each request waits for two syncs. So after a commit the next one
-//! waits until as many appends have come as that one covered, but for less time than a sync takes.
+//! A producer with five requests in flight sends the next five when it gets the responses. If a commit begins with the
+//! first of them, the other four miss it, and from then on each request waits for two syncs. So a commit waits until as
+//! many appends have arrived as the previous one covered, but for less time than a sync takes.
 //!
 //! Producers that send at their own pace gain nothing from that, and their appends do not come in time. Each such miss
 //! makes delays rarer.
 
 use std::time::Duration;
 
-/// The longest delay, whatever a commit takes.
+/// The longest delay, however long a commit takes.
 const DELAY_MAX: Duration = Duration::from_millis(10);
 /// The time of a larger commit depends on its bytes, so two commits cost hardly more than one.
 const BYTES_MAX: usize = 256 * 1024;
-/// After repeated misses, 2 to the power of this commits begin at once before one is delayed again.
+/// After repeated misses, about `2^BACKOFF_MAX` commits begin without delay before one is delayed again.
 const BACKOFF_MAX: u32 = 8;
 
 /// The recent commits of one log directory.
@@ -21,17 +21,18 @@ const BACKOFF_MAX: u32 = 8;
 pub(crate) struct CommitDelay {
     /// The appends of the latest commit. 0 if it was large.
     covered: u32,
-    /// The times of the last two commits that were timed.
+    /// The durations of the last two commits that were timed.
     times: [Duration; 2],
     /// The appends that the running delay waits for.
     wanted: Option<u32>,
     backoff: u32,
-    /// Commits that have yet to begin at once.
+    /// How many more commits begin without delay.
     skipped: u32,
 }
 
 impl CommitDelay {
-    /// A commit has ended, and `pending` appends have come since it began. Gives the longest wait for the next one.
+    /// Records the end of a commit, during which `pending` appends arrived. Returns the maximum delay of the next
+    /// commit.
     pub fn end_commit(&mut self, took: Option<Duration>, pending: u32) -> Option<Duration> {
         if let Some(took) = took {
             self.times = [self.times[1], took];
@@ -49,7 +50,7 @@ impl CommitDelay {
         Some((time * 3 / 4).min(DELAY_MAX))
     }
 
-    /// Whether a running delay has what it waits for.
+    /// Whether enough appends have arrived to end the running delay.
     pub fn is_over(&self, pending: u32) -> bool {
         self.wanted.is_some_and(|wanted| pending >= wanted)
     }
@@ -80,8 +81,8 @@ mod tests {
     const SYNC_US: u64 = 2_000;
     const COMMITS: usize = 5_000;
 
-    /// Runs commits for requests that arrive at given times. With `turnaround_us`, each answer brings another request that
-    /// much later. Gives the time that each request took, in order of size.
+    /// Runs commits for requests that arrive at given times. With `turnaround_us`, each response triggers another
+    /// request that much later. Returns the sorted latencies.
     fn latencies(arrivals: impl Iterator<Item = u64>, turnaround_us: Option<u64>) -> Vec<u64> {
         let (mut arrivals, mut delay) = (VecDeque::from_iter(arrivals), CommitDelay::default());
         let (mut now, mut latencies) = (0, Vec::new());

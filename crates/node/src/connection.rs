@@ -1,13 +1,12 @@
-//! One connection's requests and answers, in their order.
+//! One connection's requests and responses, in order.
 //!
-//! Clients send requests without waiting for the answers to those before. As in Kafka, a request begins
-//! only when all before it were answered. So no answer is older than the one before it on its connection:
-//! a client that has read up to offset 9 is never told afterwards that the partition ends at 8.
+//! Clients pipeline their requests. As in Kafka, a request begins only when all earlier ones were answered. So no
+//! response is staler than the previous one on its connection: a client that has read up to offset 9 never sees the
+//! partition end at 8 afterwards.
 //!
-//! A waiting request may let requests of one API begin all the same (see
-//! [`Call::let_pass`](crate::call::Call::let_pass)): produces are appended at once and committed together.
-//! Their answers are kept in their slots until all before them have left, because Kafka's clients match
-//! answers by order.
+//! A waiting request may still let requests of one API begin (see [`Call::let_pass`](crate::call::Call::let_pass)):
+//! produces are appended at once and committed together. Their responses stay in their slots until all earlier ones are
+//! sent, because Kafka's clients match responses by order.
 
 use crate::context::RequestContext;
 use crate::login::{Login, SaslListener};
@@ -20,12 +19,12 @@ use headwater_types::Ticket;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// How many requests of one connection may be under way before the shell stops reading from it.
-/// Java's default of requests in flight is 5 and librdkafka's 1,000,000 bounded by its own window;
-/// 100 keeps every client busy and bounds what a silent reader can pile up.
+/// How many requests of one connection may be in flight before the shell stops reading from it. Java's default is 5,
+/// and librdkafka's is 1,000,000, bounded by its own window. 100 keeps every client busy, and bounds the backlog of a
+/// client that reads no responses.
 pub const IN_FLIGHT_MAX: usize = 100;
 
-/// The running number of a request on its connection.
+/// The sequence number of a request on its connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct SlotNumber(pub u64);
 
@@ -33,12 +32,12 @@ pub struct SlotNumber(pub u64);
 enum Slot {
     /// The request is parked.
     Waiting {
-        /// Under this ticket.
+        /// The ticket of the parked request.
         ticket: Ticket,
         /// Requests of this API may begin meanwhile, all others may not.
         lets_pass: Option<ApiKey>,
     },
-    /// The answer is there but must wait for its turn.
+    /// The response is ready, but must wait for the earlier ones.
     Ready(Reply),
     /// Nothing will be sent (a produce with acks=0).
     Silent,
@@ -47,7 +46,7 @@ enum Slot {
 /// The ordered slots of one connection.
 #[derive(Debug)]
 pub struct Connection {
-    /// Who is at the other end.
+    /// The client at the other end.
     pub context: RequestContext,
     /// Only on a SASL listener.
     pub(crate) login: Option<Box<Login>>,
@@ -59,7 +58,7 @@ pub struct Connection {
     slots: VecDeque<Slot>,
     /// Number of the slot at the front.
     first: u64,
-    /// Set when the connection must be closed once what is ready has been sent.
+    /// Set if the connection must be closed after the ready responses are sent.
     closing: bool,
 }
 
@@ -84,7 +83,7 @@ impl Connection {
         self.login = Some(Box::new(Login::new(listener, random)));
     }
 
-    /// The largest frame that the client may send, as long as it has yet to log in.
+    /// The largest frame that the client may send before it has logged in.
     #[doc(hidden)]
     pub fn login_frame_bytes_max(&self) -> Option<usize> {
         let login = self.login.as_ref().filter(|login| login.session().is_none())?;
@@ -114,14 +113,14 @@ impl Connection {
         self.slots.push_back(Slot::Waiting { ticket, lets_pass });
     }
 
-    /// From now on a waiting request lets others begin, or does so no longer.
+    /// Sets or clears the API whose requests may begin while this one waits.
     pub(crate) fn set_lets_pass(&mut self, number: SlotNumber, api: Option<ApiKey>) {
         if let Some(Slot::Waiting { lets_pass, .. }) = self.slot(number) {
             *lets_pass = api;
         }
     }
 
-    /// Fills the slot of a request that had been parked; `None` is an answer that is not sent.
+    /// Fills the slot of a parked request. `None` means that no response is sent.
     pub(crate) fn fill(&mut self, number: SlotNumber, reply: Option<Reply>) {
         if let Some(slot) = self.slot(number) {
             *slot = reply.map_or(Slot::Silent, Slot::Ready);
@@ -133,7 +132,7 @@ impl Connection {
         self.slots.get_mut(index)
     }
 
-    /// The next answer whose turn it is, if it is there.
+    /// The next response in request order, if it is ready.
     pub fn pop_ready(&mut self) -> Option<Reply> {
         loop {
             match self.slots.pop_front()? {
@@ -155,15 +154,15 @@ impl Connection {
         self.slots.len()
     }
 
-    /// Whether the shell should read another request. It asks [`Connection::may_begin`] before it hands
-    /// the request in.
+    /// Whether the shell should read another request. It must check [`Connection::may_begin`] before it submits the
+    /// request.
     pub fn has_room(&self) -> bool {
         !self.closing && self.muted.is_none() && self.slots.len() < IN_FLIGHT_MAX
     }
 
-    /// Whether the shell may hand in this request now: the bytes of its frame without the length.
+    /// Whether the shell may submit this request now. `frame` excludes the length prefix.
     pub fn may_begin(&self, frame: &[u8]) -> bool {
-        // Every waiting request was let pass by the one that waits before it. So the last one decides.
+        // Each waiting request was admitted by the waiting request before it, so only the last one matters.
         let last = self.slots.iter().rev().find_map(|slot| match slot {
             Slot::Waiting { lets_pass, .. } => Some(*lets_pass),
             Slot::Ready(_) | Slot::Silent => None,
@@ -173,7 +172,7 @@ impl Connection {
         self.has_room() && last.is_none_or(|lets_pass| lets_pass.is_some_and(is_let_pass))
     }
 
-    /// Whether the shell may hand in another request, of whichever API.
+    /// Whether the shell may submit another request of any API.
     #[deprecated = "ask `has_room` before reading a request and `may_begin` before handing it in"]
     pub fn accepts_more(&self) -> bool {
         self.may_begin(&[])

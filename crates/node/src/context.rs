@@ -1,36 +1,36 @@
-//! Who sent a request, and through which door.
+//! The sender of a request, and the listener that received it.
 
 use headwater_protocol::wire::Str;
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// Names a connection within its worker.
+/// Identifies a connection within its worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ConnectionId(pub u64);
 
-/// Characters of a client's words about itself that are kept with its connection.
+/// How many characters of a client's id, software name or version are stored with its connection.
 pub(crate) const KEPT_CHARS_MAX: usize = 255;
 
-/// A short copy of a client's words, which does not keep the frame they came in.
+/// A truncated copy of a client's string, which does not keep the request's frame alive.
 pub(crate) fn kept(text: &str) -> Str {
     text.chars().take(KEPT_CHARS_MAX).collect::<String>().into()
 }
 
-/// What every handler may know of the sender. Filled by the shell when the connection is made, and
-/// by `ApiVersions` and the login as they happen.
+/// The sender's details, available to every handler. The shell fills them in when it accepts the connection, and
+/// `ApiVersions` and the login add to them.
 #[derive(Clone, Debug)]
 pub struct RequestContext {
-    /// Which connection.
+    /// The connection's id.
     pub connection: ConnectionId,
     /// The listener that accepted it, e.g. `PLAINTEXT`; decides which addresses are advertised.
     pub listener: Arc<str>,
     /// The peer's address.
     pub peer: IpAddr,
-    /// Who it is, e.g. `User:ANONYMOUS`.
+    /// The sender's principal, e.g. `User:ANONYMOUS`.
     pub principal: Arc<str>,
     /// The client id of the newest request.
     pub client_id: Option<Str>,
-    /// Name and version of the client software, as it told in `ApiVersions` (KIP-511).
+    /// Name and version of the client software, as reported in `ApiVersions` (KIP-511).
     pub software: Option<(Str, Str)>,
 }
 
@@ -47,8 +47,7 @@ impl RequestContext {
         }
     }
 
-    /// Remembers the client id of a request. What is kept is a copy: a slice of the request's frame
-    /// would keep the whole buffer it came in.
+    /// Stores a copy of a request's client id, because a slice of the frame would keep the whole buffer alive.
     pub(crate) fn note_client(&mut self, client_id: Option<&str>) {
         if self.client_id.as_deref() != client_id {
             self.client_id = client_id.map(kept);

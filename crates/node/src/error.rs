@@ -1,5 +1,5 @@
-//! From what went wrong to what Kafka's clients are told: one place, without a catch-all, so that
-//! a new kind of failure has to choose its code.
+//! Maps failures to Kafka's error codes in one place. There is no catch-all, so each new kind of failure must choose
+//! its code.
 
 use crate::partition::PartitionError;
 use headwater_log::{AppendError, ChangeError, OpenError, ReadError};
@@ -7,7 +7,7 @@ use headwater_protocol::records::BatchError;
 use headwater_types::ErrorCode;
 use thiserror::Error;
 
-/// What can be told to a client.
+/// An error that has a Kafka error code.
 pub(crate) trait ToCode {
     fn to_code(&self) -> ErrorCode;
 }
@@ -18,9 +18,8 @@ pub(crate) fn code_of(error: &impl ToCode) -> ErrorCode {
 }
 
 impl PartitionError {
-    /// The code that a consumer is told. Consumers retry a KAFKA_STORAGE_ERROR in silence, because
-    /// another replica may lead soon. Of a damaged batch they must tell the application, as they do when
-    /// they find its checksum wrong.
+    /// The error code for a consumer. Consumers silently retry KAFKA_STORAGE_ERROR, because another replica may lead
+    /// soon. They must report a damaged batch to the application, as they do when they find a wrong checksum.
     pub(crate) fn code_for_reader(&self) -> ErrorCode {
         match self {
             Self::Read(ReadError::Damaged(_)) => ErrorCode::CorruptMessage,
@@ -37,7 +36,7 @@ impl ToCode for PartitionError {
             PartitionError::UnknownEpoch { .. } => ErrorCode::UnknownLeaderEpoch,
             PartitionError::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
             PartitionError::Deleted => ErrorCode::UnknownTopicOrPartition,
-            // It was waited for as long as anybody waits: every client tries again after this.
+            // The request has already waited as long as it may for the log to open. Every client retries this error.
             PartitionError::Opening => ErrorCode::NotLeaderOrFollower,
             PartitionError::Offline(_) => ErrorCode::KafkaStorageError,
             PartitionError::Open(error) => error.to_code(),
@@ -86,7 +85,7 @@ impl ToCode for ChangeError {
 /// First version of Produce whose batches may be compressed with Zstandard (KIP-110).
 pub(crate) const ZSTD_FROM: i16 = 7;
 
-/// What a client sent as the records of one partition cannot be taken.
+/// Why the records that a client sent for one partition are rejected.
 #[derive(Debug, Error)]
 pub(crate) enum RecordsError {
     /// Nothing was sent.
@@ -95,13 +94,13 @@ pub(crate) enum RecordsError {
     /// More than one batch was sent.
     #[error("a produce request may hold one record batch a partition, not {count}")]
     SeveralBatches {
-        /// How many.
+        /// The number of batches.
         count: usize,
     },
     /// The request's version is older than the codec.
     #[error("produce requests before version {ZSTD_FROM} may not use zstd")]
     ZstdTooEarly,
-    /// The batch is none.
+    /// The batch is malformed.
     #[error("{0}")]
     Batch(#[from] BatchError),
 }

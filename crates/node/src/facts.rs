@@ -1,7 +1,6 @@
-//! What happened that whoever runs the broker should be told of.
+//! Events that the broker's operator should know about.
 //!
-//! The node has no log output. It notes such facts here; the shell takes them now and then and says
-//! each in one line.
+//! The node does no logging. It queues events here, and the shell periodically drains them and logs one line for each.
 
 use headwater_group::Event;
 use headwater_log::{CleaningStats, Damage, DiskError, KeptRecords, Recovered};
@@ -13,26 +12,25 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Facts that wait to be taken; beyond it they are only counted. A restart after a crash makes one a
+/// The maximum number of queued events. Further ones are only counted. A restart after a crash produces one per
 /// partition.
 const WAITING_MAX: usize = 20_000;
 
-/// How long nothing must have been refused, in ms, before a full folder counts as having room again:
-/// where little is left, small appends succeed between large ones that do not.
+/// How long a full log directory must go without a rejected append before it counts as having space again, in ms. On a
+/// nearly full disk, small appends succeed between large ones that fail.
 const ROOM_AFTER_MS: u64 = 10_000;
 
-/// One thing to be told.
+/// An event to report.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fact {
-    /// A log that was not stopped cleanly was checked, and serves.
+    /// A log was recovered after an unclean shutdown, and is in service.
     LogRecovered {
         /// Which partition.
         replica: Replica,
-        /// What it took.
+        /// The work that recovery did.
         recovered: Recovered,
     },
-    /// A log does not hold any more what was once written: what is behind it is not served, and
-    /// nothing is appended, until it was repaired.
+    /// A log is corrupt. Until it is repaired, records after the damage are not served, and nothing is appended.
     LogDamaged {
         /// Which partition.
         replica: Replica,
@@ -43,30 +41,31 @@ pub enum Fact {
     LogUnusable {
         /// Which partition.
         replica: Replica,
-        /// What is wrong with it.
+        /// The error.
         problem: String,
     },
-    /// Something has happened in a group that is coordinated here.
+    /// An event in a group that this broker coordinates.
     Group {
-        /// What.
+        /// The event.
         event: Event,
     },
-    /// Some records of groups or transactions make no sense and were passed over, so the older values of their keys stay in force.
+    /// Some group or transaction records could not be decoded and were skipped, so the older values of their keys stay
+    /// in force.
     GroupRecordsSkipped {
         /// Which partition of the internal topic.
         replica: Replica,
-        /// How many.
+        /// The number of skipped records.
         count: usize,
-        /// The first of them.
+        /// The offset of the first one.
         first: Offset,
-        /// What is wrong with it.
+        /// The error for the first one.
         problem: String,
     },
     /// The groups or transactions of a partition cannot be coordinated: its log cannot be read.
     GroupsNotLoaded {
         /// Which partition of the internal topic.
         replica: Replica,
-        /// Why not.
+        /// The error.
         problem: String,
     },
     /// A coordinator aborts a transaction, because it is open for longer than its timeout.
@@ -81,13 +80,13 @@ pub enum Fact {
         /// Its transactional id.
         id: Str,
     },
-    /// The marker of a transaction has failed for long, or a partition can take none.
+    /// Writing a transaction marker has been failing for a long time, or a partition cannot accept markers.
     MarkerNotWritten {
         /// The transactional id.
         id: Str,
         /// The partition's topic.
         topic: Str,
-        /// Its number there.
+        /// The partition index.
         partition: PartitionIndex,
         /// The last failure.
         error: ErrorCode,
@@ -103,27 +102,27 @@ pub enum Fact {
         /// Its transactional id, if a coordinator knows the producer.
         id: Option<Str>,
     },
-    /// A replica has changed its log folder.
+    /// A replica has moved to another log directory.
     ReplicaMoved {
-        /// Which, and where it lies now.
+        /// The replica, with its new log directory.
         replica: Replica,
-        /// Where it lay.
+        /// The previous log directory.
         from: PathBuf,
     },
-    /// A replica was to change its log folder, and stays where it is.
+    /// A replica could not move to another log directory, and stays where it is.
     MoveFailed {
-        /// Which, and where it lies.
+        /// The replica, with its current log directory.
         replica: Replica,
-        /// Where it was to go.
+        /// The target log directory.
         to: PathBuf,
-        /// What was in the way.
+        /// The error.
         problem: String,
     },
     /// Retention, or a deletion of records, has taken segments out of a log.
     SegmentsRemoved {
         /// Which partition.
         replica: Replica,
-        /// How many.
+        /// The number of segments.
         count: usize,
         /// Their size.
         bytes: u64,
@@ -132,38 +131,38 @@ pub enum Fact {
     LogCompacted {
         /// Which partition.
         replica: Replica,
-        /// What it came to.
+        /// The statistics of the compaction.
         stats: CleaningStats,
         /// How long it took, in ms.
         took_ms: u64,
     },
-    /// A log cannot be compacted: it grows until somebody has seen to it. The others are compacted.
+    /// A log cannot be compacted, and grows until the problem is fixed. Other logs are still compacted.
     LogUncleanable {
         /// Which partition.
         replica: Replica,
-        /// What is wrong.
+        /// The error.
         problem: String,
     },
-    /// An append did not find room, for the first time.
+    /// A log directory has become full: the first append has failed for lack of space.
     FolderFull {
-        /// The log folder.
+        /// The log directory.
         folder: PathBuf,
-        /// What the system said.
+        /// The operating system's error.
         problem: String,
     },
-    /// Appends find room again.
+    /// A full log directory accepts appends again.
     FolderHasRoom {
-        /// The log folder.
+        /// The log directory.
         folder: PathBuf,
     },
     /// The leader of partitions that this broker follows cannot be reached.
     LeaderUnreachable {
         /// The leader.
         leader: BrokerId,
-        /// Why not.
+        /// The error.
         problem: String,
     },
-    /// It can be reached again.
+    /// The leader is reachable again.
     LeaderReached {
         /// The leader.
         leader: BrokerId,
@@ -177,11 +176,11 @@ pub enum Fact {
         /// The last error.
         problem: String,
     },
-    /// A replica has given up its log. Unless it was reassigned, it copies the leader's log anew.
+    /// A replica has discarded its log. Unless it was reassigned, it copies the leader's log again.
     LogDiscarded {
         /// Which partition.
         replica: Replica,
-        /// Why.
+        /// The reason.
         reason: DiscardReason,
     },
     /// The new copy of a damaged replica is in sync, and the damaged files were removed.
@@ -189,7 +188,7 @@ pub enum Fact {
         /// Which partition.
         replica: Replica,
     },
-    /// A log folder holds a partition that the metadata does not assign to this broker. The files stay.
+    /// A log directory holds a partition that the metadata does not assign to this broker. The files stay.
     StrayReplica {
         /// Which partition.
         replica: Replica,
@@ -201,14 +200,14 @@ pub enum Fact {
         /// The disk's error.
         problem: String,
     },
-    /// There were too many facts; this many were not kept.
+    /// Events were dropped, because the queue was full.
     Lost {
-        /// How many.
+        /// The number of dropped events.
         count: usize,
     },
 }
 
-/// Why a replica gives up its log.
+/// Why a replica discards its log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "each message says it")]
@@ -229,7 +228,7 @@ pub enum DiscardReason {
     TopicDeleted,
 }
 
-/// Records that a replica gives up because its leader lacks them, though they were or may have been committed.
+/// Records that a replica truncates because its leader lacks them, though they were or may have been committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct CutRecords {
@@ -239,13 +238,13 @@ pub struct CutRecords {
     pub first: Offset,
     /// Their end.
     pub end: EndOffset,
-    /// The replica knew that those before it were committed.
+    /// The replica's high watermark: it knew that the records below it were committed.
     pub high_watermark: EndOffset,
     /// Their copy, or the reason why there is none.
     pub kept: Result<KeptRecords, String>,
 }
 
-/// A transaction of a mirror's source that was open at the stop, and that the leader has aborted.
+/// A transaction of a mirror's source that was open when mirroring stopped, and that the leader has aborted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MirrorAbort {
     /// Which partition.
@@ -256,26 +255,26 @@ pub struct MirrorAbort {
     pub first: Offset,
 }
 
-/// A partition and where it lies here.
+/// A partition and its log directory on this broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replica {
     /// The topic's name.
     pub topic: Arc<str>,
     /// The partition.
     pub partition: PartitionIndex,
-    /// The log folder.
+    /// The log directory.
     pub folder: PathBuf,
 }
 
-/// The facts that were not taken yet.
+/// The events that the shell has not drained yet.
 #[derive(Debug, Default)]
 pub(crate) struct Facts {
     waiting: Mutex<Waiting>,
     cuts: Mutex<Vec<CutRecords>>,
     aborts: Mutex<Vec<MirrorAbort>>,
-    /// The folders that are full, with the time of the last append that was refused.
+    /// The full log directories, each with the time of its last rejected append.
     full: Mutex<BTreeMap<PathBuf, u64>>,
-    /// Whether there are any: every append asks.
+    /// Whether `full` has entries. Every append checks this.
     any_full: AtomicBool,
 }
 
@@ -321,7 +320,7 @@ impl Facts {
         std::mem::take(&mut *self.aborts.lock())
     }
 
-    /// An append did not find room.
+    /// Records that an append failed for lack of space.
     pub fn note_full(&self, error: &DiskError, folder: &Path, now: Now) {
         self.any_full.store(true, Ordering::Release);
         if self.full.lock().insert(folder.to_owned(), now.monotonic_ms).is_none() {
@@ -330,7 +329,7 @@ impl Facts {
         }
     }
 
-    /// An append found room.
+    /// Records that an append had enough space.
     pub fn note_room(&self, folder: &Path, now: Now) {
         if !self.any_full.load(Ordering::Acquire) {
             return;
@@ -345,7 +344,7 @@ impl Facts {
         self.note(Fact::FolderHasRoom { folder: folder.to_owned() });
     }
 
-    /// What was noted since the last time, oldest first.
+    /// Drains the queued events, oldest first.
     pub fn take(&self) -> Vec<Fact> {
         let Waiting { mut facts, lost } = std::mem::take(&mut *self.waiting.lock());
         if lost > 0 {

@@ -1,13 +1,13 @@
-//! The features that this broker tells clients of, under Kafka's names.
+//! The features that this broker advertises to clients, under Kafka's names.
 //!
-//! Clients decide by some of them how to speak (`group.version`, `transaction.version`), tools show
-//! them all. A feature's level is what works here: one that is not built yet is at level 0, which
-//! Kafka leaves out of the finalised list.
+//! Clients choose their protocol by some of them (`group.version`, `transaction.version`), and tools show them all. A
+//! level reflects what Headwater implements: an unimplemented feature is at level 0, which Kafka leaves out of the
+//! finalised list.
 
 use headwater_metadata::image::{FeatureRange, Image};
 use headwater_metadata::version::{self, SHARE_FEATURE, SHARE_LEVELS};
 
-/// One feature and the levels this broker can live with.
+/// One feature and the levels that this broker supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Feature {
     /// Kafka's name.

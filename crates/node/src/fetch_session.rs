@@ -1,21 +1,20 @@
-//! Incremental fetch sessions (KIP-227): a consumer names its partitions once and then only what
-//! changed; it is answered only about partitions that have news.
+//! Incremental fetch sessions (KIP-227): a consumer lists its partitions once, and then sends only changes. Responses
+//! include only the partitions that have changed.
 //!
-//! Sessions are named by a number that any connection of the same principal may use, so they live here.
-//! The cache has a fixed number of places. Where none is free, a reader may take that of a
-//! session which was idle for long, or of an old one with fewer partitions. Else it gets no session and
-//! asks in full each time, which always works.
+//! Any connection of the same principal may use a session id, so sessions are stored here. The cache has a fixed number
+//! of slots. If none is free, a new session may evict one that has long been idle, or an old one with fewer partitions.
+//! Otherwise the client gets no session and sends full fetches, which always works.
 
 use bytestring::ByteString;
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, SplitMix64, TopicId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-/// How long a session must have been idle before another may take its place, and how old it must be before
-/// one with more partitions may (Kafka's `min.incremental.fetch.session.eviction.ms`).
+/// How long a session must be idle before any other may evict it, and how old it must be before one with more
+/// partitions may (Kafka's `min.incremental.fetch.session.eviction.ms`).
 pub const IDLE_BEFORE_EVICTION_MS: u64 = 120_000;
 
-/// Partitions that one session may hold; a reader of more asks in full.
+/// The maximum number of partitions in a session. A client with more sends full fetches.
 pub const SESSION_PARTITIONS_MAX: usize = 50_000;
 
 /// Partitions that all sessions may hold together, about 40 MB of them.
@@ -23,9 +22,9 @@ pub const CACHED_PARTITIONS_MAX: usize = 200_000;
 
 const _: () = assert!(SESSION_PARTITIONS_MAX <= CACHED_PARTITIONS_MAX);
 
-/// Asks for no session, or for the end of one.
+/// The epoch that requests no session, or closes one.
 pub const FINAL_EPOCH: i32 = -1;
-/// Asks for a new session.
+/// The epoch that requests a new session.
 pub const INITIAL_EPOCH: i32 = 0;
 /// The id of "no session".
 pub const NO_SESSION: i32 = 0;
@@ -33,30 +32,30 @@ pub const NO_SESSION: i32 = 0;
 /// How a fetch names a partition: by topic id from version 13 on, by name before.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct FetchKey {
-    /// Zero where the request went by name.
+    /// Zero if the request uses topic names.
     pub topic_id: TopicId,
-    /// Empty where the request went by id.
+    /// Empty if the request uses topic ids.
     pub topic_name: ByteString,
     /// The partition's number.
     pub partition: i32,
 }
 
-/// What a fetch wants of one partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Wanted {
     /// Which partition.
     pub key: FetchKey,
-    /// From where on.
+    /// The fetch offset.
     pub offset: Offset,
-    /// How much at most, in bytes.
+    /// The maximum number of bytes to return.
     pub bytes_max: i32,
-    /// The leader epoch the reader believes in, or -1.
+    /// The leader epoch that the client knows, or -1.
     pub current_leader_epoch: LeaderEpoch,
     /// The epoch of the last record the reader has, or -1.
     pub last_fetched_epoch: LeaderEpoch,
 }
 
-/// What was last said about a partition; `None` until something was.
+/// The offsets last reported for a partition. A session has none before its first response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Said {
     /// The high watermark.
@@ -75,12 +74,12 @@ struct Cached {
 struct Session {
     /// Another principal can neither see the session's topics nor end it.
     principal: Box<str>,
-    /// What the next request must say.
+    /// The epoch that the next request must have.
     next_epoch: i32,
     by_id: bool,
     created_ms: u64,
     used_ms: u64,
-    /// Place of each partition in `partitions`.
+    /// Each partition's key in `partitions`.
     places: BTreeMap<FetchKey, u64>,
     /// In the order in which they are served; one that was served goes to the end.
     partitions: BTreeMap<u64, Cached>,
@@ -121,14 +120,14 @@ impl Session {
     }
 }
 
-/// What a fetch request says about its session.
+/// The session fields of a fetch request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SessionRequest<'a> {
     /// The sender.
     pub principal: &'a str,
     /// The session, or 0.
     pub id: i32,
-    /// Its epoch: -1, 0, or what follows the last one.
+    /// The session epoch: -1, 0, or the successor of the last one.
     pub epoch: i32,
     /// Whether the request names topics by id.
     pub by_id: bool,
@@ -137,19 +136,19 @@ pub struct SessionRequest<'a> {
 /// How a fetch is to be answered.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SessionPlan {
-    /// About all that it names, without a session.
+    /// A full response, without a session.
     Full {
-        /// What it wants, in its order.
+        /// The requested partitions, in request order.
         wanted: Vec<Wanted>,
     },
-    /// About all that it names, under a session that was made for it.
+    /// A full response, with a newly created session.
     Created {
         /// The session's id.
         id: i32,
-        /// What it wants, in its order.
+        /// The requested partitions, in request order.
         wanted: Vec<Wanted>,
     },
-    /// About what has news.
+    /// A response with only the partitions that have changed.
     Incremental {
         /// The session's id.
         id: i32,
@@ -168,12 +167,12 @@ pub struct FetchSessions {
 #[derive(Debug)]
 struct State {
     sessions: BTreeMap<i32, Session>,
-    /// State of the sequence from which ids are drawn.
+    /// Generates the session ids.
     random: SplitMix64,
 }
 
 impl FetchSessions {
-    /// Room for `places_max` sessions; ids are drawn from `seed`.
+    /// A cache for `places_max` sessions. `seed` seeds the random ids.
     pub fn new(places_max: usize, seed: u64) -> Self {
         Self {
             places_max,
@@ -181,11 +180,11 @@ impl FetchSessions {
         }
     }
 
-    /// Takes up a request: finds, makes or closes its session.
+    /// Finds, creates or closes the session of a request.
     ///
     /// # Errors
-    /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH` or
-    /// `FETCH_SESSION_TOPIC_ID_ERROR`, upon which the client asks in full.
+    /// `FETCH_SESSION_ID_NOT_FOUND`, `INVALID_FETCH_SESSION_EPOCH` or `FETCH_SESSION_TOPIC_ID_ERROR`. The client then
+    /// sends a full fetch.
     pub fn begin(
         &self,
         mut request: SessionRequest<'_>,
@@ -239,9 +238,8 @@ impl FetchSessions {
         }
     }
 
-    /// Whether an incremental answer has to mention a partition: it has records, or an error or
-    /// hint (`must`), or what was last said about it is no longer so. Remembers what is said, and
-    /// puts a partition that was served behind the others.
+    /// Whether an incremental response must include a partition: it has records, an error or hint (`must`), or changed
+    /// offsets. Remembers the reported offsets, and moves a partition with records to the end of the order.
     pub fn note(&self, id: i32, key: &FetchKey, said: Said, has_records: bool, must: bool) -> bool {
         let mut state = self.state.lock();
         let Some(session) = state.sessions.get_mut(&id) else { return true };
@@ -251,7 +249,7 @@ impl FetchSessions {
             return true;
         };
         let news = cached.said != Some(said);
-        // After an error the next good answer is news, whatever its numbers.
+        // After an error, the next successful result is reported even if its offsets are unchanged.
         cached.said = if must { None } else { Some(said) };
         if has_records {
             session.move_to_end(key);
@@ -308,7 +306,7 @@ impl State {
         self.sessions.values().map(|session| session.partitions.len()).sum()
     }
 
-    /// Removes a session that is worth less than a new one of so many partitions, if there is one.
+    /// Evicts a session that is worth less than a new one with `partitions` partitions, if there is one.
     fn evict(&mut self, partitions: usize, now_ms: u64) -> bool {
         let is_long = |since_ms| now_ms.saturating_sub(since_ms) > IDLE_BEFORE_EVICTION_MS;
         let sessions = || self.sessions.iter();

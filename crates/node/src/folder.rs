@@ -1,13 +1,12 @@
-//! One log folder as the node sees it: who wrote to it and must be synced.
+//! One log directory, and the partitions in it that need a sync.
 //!
-//! Group commit: a sync begins when the last one has ended and somebody is dirty, or after a short [`CommitDelay`].
-//! While it runs, others become dirty and share the next one. A failed sync is final for the
-//! folder: the kernel may have dropped the very pages that it could not write, so a second sync
-//! would report success about data that is gone. Whoever is still dirty then is told that it will
-//! not become durable.
+//! Group commit: a sync begins when the last one has ended and a partition is dirty, or after a short [`CommitDelay`].
+//! Partitions that become dirty meanwhile share the next one. A failed sync is final for the log directory: the kernel
+//! may have dropped the pages that it could not write, so a second sync would report success for lost data. Partitions
+//! that are still dirty are notified that their records will not become durable.
 //!
-//! A partition whose topic is deleted may lose its folder while a sync covers it. That is no
-//! failure: the sync is done again without it.
+//! A deleted topic's partition may lose its directory during a sync that covers it. That is not a failure: the sync is
+//! repeated without it.
 
 use crate::commit_delay::CommitDelay;
 use crate::node::Node;
@@ -24,13 +23,13 @@ use std::sync::{Arc, OnceLock};
 use std::task::Waker;
 use std::time::Duration;
 
-/// A log folder with its group commit.
+/// A log directory with its group commit.
 pub struct Folder {
     log_folder: LogFolder,
-    /// Asked for under partitions' locks, so it must not wait for the folder's own.
+    /// Cached, because it is read under partition locks and must not wait for the log directory's lock.
     id: DirectoryId,
     disk: Arc<dyn Disk>,
-    /// Names this folder in completions.
+    /// Identifies this log directory in completions.
     token: u64,
     /// The first write or sync that failed.
     failure: OnceLock<DiskError>,
@@ -42,9 +41,10 @@ pub struct Folder {
 #[derive(Default)]
 struct SyncState {
     dirty: Vec<Arc<Partition>>,
-    /// Whether somebody has the turn to sync. The turn lasts from one sync to the next until no partition is dirty.
+    /// Whether a caller has the exclusive turn to sync. It keeps the turn from one sync to the next until no partition
+    /// is dirty.
     running: bool,
-    /// What the one under way covers.
+    /// The plans of the sync in flight.
     plans: Plans,
     delay: CommitDelay,
     /// Wakes the thread that waits for the end of a delay.
@@ -54,7 +54,7 @@ struct SyncState {
 type Plans = Vec<(Arc<Partition>, SyncPlan)>;
 
 impl Folder {
-    /// Takes in a folder that was opened and locked; completions of its syncs carry `token`.
+    /// Wraps a log directory that was opened and locked. The completions of its syncs carry `token`.
     pub fn new(log_folder: LogFolder, token: u64) -> Self {
         Self {
             disk: Arc::clone(log_folder.disk()),
@@ -67,50 +67,50 @@ impl Folder {
         }
     }
 
-    /// The folder's identity.
+    /// The log directory's id.
     pub fn id(&self) -> DirectoryId {
         self.id
     }
 
-    /// Where it is.
+    /// The log directory's path.
     pub fn path(&self) -> &Path {
         self.log_folder.path()
     }
 
-    /// The folder behind it.
+    /// The underlying log directory of `headwater_log`.
     pub fn log_folder(&self) -> &LogFolder {
         &self.log_folder
     }
 
-    /// Gives up the files of a partition whose topic was deleted. May block.
+    /// Deletes the files of a partition whose topic was deleted. May block.
     pub(crate) fn delete_log(&self, identity: &LogIdentity) -> Result<(), FolderError> {
-        // The topic's id is drawn at random and never used again.
+        // The topic id is random and never reused.
         self.log_folder.delete_log(identity, Uuid(identity.topic_id.0))?;
         self.log_folder.remove_damaged_log(identity)
     }
 
-    /// Through which its files are reached.
+    /// The disk that holds its files.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
     }
 
-    /// Whether a write or a sync has failed, after which nothing in it is trusted to become durable.
+    /// Whether a write or a sync has failed. After that, nothing in this log directory is trusted to become durable.
     pub fn has_failed(&self) -> bool {
         self.failure.get().is_some()
     }
 
-    /// What failed, if anything has: to be told to whoever runs the broker.
+    /// The first disk error, if any, for reporting to the operator.
     pub fn failure(&self) -> Option<&DiskError> {
         self.failure.get()
     }
 
-    /// A write has failed, or a sync that others did than this folder's own.
+    /// Marks the log directory as failed after a failed write or sync, including syncs outside the group commit.
     pub(crate) fn writing_failed(&self, error: &DiskError) {
         let _ = self.failure.set(error.clone());
     }
 
-    /// Puts a partition on the list for the next sync. The caller holds the partition's lock and
-    /// sees to it that a partition is listed once.
+    /// Lists a partition for the next sync. The caller holds the partition's lock, and ensures that it is listed only
+    /// once.
     pub(crate) fn mark_dirty(&self, partition: Arc<Partition>) {
         self.sync.lock().dirty.push(partition);
     }
@@ -120,14 +120,13 @@ impl Folder {
         self.pending.fetch_add(u32::try_from(count).unwrap_or(0), Ordering::Relaxed);
     }
 
-    /// Lets go of the partitions that wait for a sync: they hold the folder, and neither would ever be
-    /// freed.
+    /// Drops the partitions that wait for a sync, to break their reference cycle with the log directory.
     pub(crate) fn forget_partitions(&self) {
         let forgotten = std::mem::take(&mut *self.sync.lock());
         drop(forgotten);
     }
 
-    /// Begins a sync if none is running and somebody is dirty.
+    /// Begins a sync if none is running and a partition is dirty.
     pub(crate) fn begin_sync(&self, out: &mut Outbox) {
         let mut state = self.sync.lock();
         if state.running {
@@ -142,7 +141,8 @@ impl Folder {
         }
     }
 
-    /// Has the disk run the next sync; on this thread when its queue is full. The caller has the turn.
+    /// Submits the next sync to the disk, or runs it on this thread if the disk's queue is full. The caller has the
+    /// turn to sync.
     fn submit(&self, out: &mut Outbox) {
         while let Some(task) = self.next_task(out) {
             let submitted = match buggify::fires("directory: the disk's queue is full") {
@@ -154,7 +154,7 @@ impl Folder {
         }
     }
 
-    /// The next sync. Without one the caller's turn ends.
+    /// The next sync. If there is none, the caller's turn to sync ends.
     fn next_task(&self, out: &mut Outbox) -> Option<DiskTask> {
         let (mut plans, mut appends) = (std::mem::take(&mut self.sync.lock().plans), 0);
         while plans.is_empty() {
@@ -176,8 +176,8 @@ impl Folder {
         Some(task)
     }
 
-    /// Takes the list and the count of its appends, or ends the turn if the list is empty. Plans are made without this
-    /// lock, since whoever holds a partition's lock may be waiting for it.
+    /// Takes the dirty partitions and their append count, or ends the turn to sync if there are none. Plans are made
+    /// without this lock, because a thread that holds a partition's lock may be waiting for it.
     fn take_dirty(&self) -> Option<(Vec<Arc<Partition>>, u32)> {
         let mut state = self.sync.lock();
         let appends = self.pending.swap(0, Ordering::Relaxed);
@@ -187,15 +187,15 @@ impl Folder {
         state.running.then(|| (std::mem::take(&mut state.dirty), appends))
     }
 
-    /// A sync has ended: partitions learn it, and the next begins if somebody is dirty.
+    /// Handles a completed sync: notifies the partitions, and begins the next sync if any partition is dirty.
     pub(crate) fn complete(&self, completion: Completion, out: &mut Outbox) {
         self.end_sync(completion.result, out);
         self.submit(out);
     }
 
-    /// Tells the partitions. Plans that must run again stay for the next sync.
+    /// Notifies the partitions of the result. Plans that must run again stay for the next sync.
     fn end_sync(&self, result: Result<(), DiskError>, out: &mut Outbox) {
-        // One that failed elsewhere meanwhile may have had the kernel's only word of what is lost.
+        // A sync that failed elsewhere meanwhile may have consumed the kernel's only report of the data loss.
         let result = self.failure().map_or(result, |failure| Err(failure.clone()));
         let mut plans = std::mem::take(&mut self.sync.lock().plans);
         if result.as_ref().is_err_and(DiskError::is_not_found) {
@@ -205,7 +205,7 @@ impl Folder {
                 for (partition, plan) in gone {
                     partition.complete_sync(plan, Ok(()), out);
                 }
-                // No sync of a file has failed, so that a second one is as good as the first.
+                // No file's sync has failed, so it is safe to retry.
                 self.sync.lock().plans = left;
                 return;
             }
@@ -237,8 +237,8 @@ impl Folder {
 
 /// [`Node::complete`] in two steps, for a shell that runs the next commit on the same thread.
 impl Node {
-    /// A commit has ended, after `took` if the shell has timed it. The shell must call [`Node::next_commit`] then: after
-    /// the time that this returns, or when `waker` is woken.
+    /// Handles a completed commit. `took` is its duration, if the shell has timed it. The shell must call
+    /// [`Node::next_commit`] after the returned delay, or when `waker` is woken.
     #[doc(hidden)]
     pub fn end_commit(
         &self,

@@ -1,4 +1,4 @@
-//! What has to be done every now and then on a thread that may block.
+//! Periodic work that runs on a thread that may block.
 
 use crate::node::Node;
 use crate::outbox::Outbox;
@@ -9,12 +9,12 @@ use headwater_types::Now;
 /// Shortest time between two rounds, in ms, whatever the settings say.
 const EVERY_MS_LEAST: u64 = 100;
 
-/// What a round could not do. It has done all the rest.
+/// The failures of one housekeeping round. All its other work was done.
 #[derive(Debug, Default)]
 pub struct HousekeepingFailures {
     /// Partitions to which retention could not be applied.
     pub retention: Vec<PartitionError>,
-    /// Folders that could not be tidied up, or written down how far they are synced.
+    /// Log directories that could not be cleaned up or checkpointed.
     pub folders: Vec<HousekeepingError>,
 }
 
@@ -52,11 +52,11 @@ impl Node {
             .max(EVERY_MS_LEAST)
     }
 
-    /// One round: retention, checkpoints, the removal of what was deleted. May block for long.
+    /// Runs one round: retention, checkpoints and the removal of deleted files. May block for a long time.
     pub fn keep_house(&self, now: Now, out: &mut Outbox) -> HousekeepingFailures {
         let retention = self.apply_retention(now, out);
-        // Checkpoints first: the folder of a deleted partition is proof that nobody misses its records, until
-        // they are promised no more. Each goes on where the other cannot.
+        // Checkpoints come first: while one still lists a deleted partition, its directory proves that the records were
+        // not lost. Each step runs even if another fails.
         let outcomes = [
             self.write_checkpoints(),
             self.remove_deleted(),

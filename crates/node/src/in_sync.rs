@@ -1,8 +1,8 @@
-//! Keeps the in-sync sets of the partitions that this broker leads.
+//! Maintains the ISRs of the partitions that this broker leads.
 //!
-//! The leaders review their followers at each tick, and those of idle partitions at every fourth. Their wishes go to the controller together, in one
-//! command at a time. A leader does not depend on an answer: it counts the old and the new set until it knows
-//! which one is in force, and asks again.
+//! Leaders check their followers at each tick, or at every fourth for idle partitions. The proposed ISR changes go to
+//! the controller together, one command at a time. A leader does not depend on a response: it counts both the old and
+//! the new ISR until it knows which is in force, and retries.
 
 use crate::node::{Node, View};
 use crate::outbox::{Effect, Outbox};
@@ -16,24 +16,24 @@ use headwater_replication::{InSyncAnswer, InSyncLimits};
 use headwater_types::{ErrorCode, Now};
 use parking_lot::Mutex;
 
-/// The longest time between two reviews after which silence proves anything, in ms. After a longer one this
-/// process may have been stopped, and its followers' fetches wait to be read.
+/// The longest gap between two reviews for which a follower's silence counts, in ms. After a longer gap this process
+/// may have been paused, with the followers' fetches still unread.
 const REVIEW_GAP_MAX_MS: u64 = 3_000;
 
-/// How far a replica that is to join may be behind, in ms.
+/// The maximum lag of a replica that joins the ISR, in ms.
 const JOIN_LAG_MAX_MS: u64 = 2_000;
 
-/// How long an answer may take, in ms. Then its outcome is unknown and the leaders ask again.
+/// The timeout for the controller's response, in ms. After it the outcome is unknown, and the leaders retry.
 const ANSWER_MAX_MS: u64 = 30_000;
 
-/// When the in-sync sets were last looked at, on the monotonic clock.
+/// When the ISRs were last reviewed, on the monotonic clock.
 #[derive(Default)]
 pub(crate) struct InSyncReviews(Mutex<Times>);
 
 #[derive(Default)]
 struct Times {
     reviewed_ms: Option<u64>,
-    /// When the command was sent whose answer has not come.
+    /// When the command in flight was sent.
     asked_ms: Option<u64>,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct InSyncReview<'a> {
 }
 
 impl InSyncReview<'_> {
-    /// Notes the wish of a partition, if this broker leads it and the command has room.
+    /// Adds a partition's proposed ISR change, if this broker leads it and the command has room.
     pub fn visit(&mut self, partition: &Partition, now: Now, out: &mut Outbox) {
         let wishes = &mut self.command.partitions;
         if wishes.len() < RECORDS_PER_COMMAND_MAX {
@@ -67,11 +67,11 @@ impl InSyncReview<'_> {
 }
 
 impl Node {
-    /// Begins a review, unless none may take place now.
+    /// Begins a review, if one is allowed now.
     pub(crate) fn begin_review<'a>(&self, view: &'a View, now: Now) -> Option<InSyncReview<'a>> {
         let image = &view.image;
         let is_alone = image.brokers().nth(1).is_none();
-        // The controller refuses the wishes of a broker that is fenced or about to stop.
+        // The controller rejects ISR changes from a broker that is fenced or about to stop.
         let me = image.broker(self.me()).filter(|me| me.is_active() && !is_alone);
         let me = me.filter(|_| self.in_sync.begin(now.monotonic_ms))?;
         let limits = InSyncLimits {
@@ -84,7 +84,7 @@ impl Node {
         Some(InSyncReview { image, limits, command })
     }
 
-    /// Asks the controller to change the in-sync sets that are not as they should be.
+    /// Sends the proposed ISR changes to the controller.
     pub(crate) fn end_review(&self, review: InSyncReview<'_>, now: Now, out: &mut Outbox) {
         if !review.command.partitions.is_empty() {
             self.in_sync.0.lock().asked_ms = Some(now.monotonic_ms);
@@ -92,8 +92,8 @@ impl Node {
         }
     }
 
-    /// The controller has answered an [`Effect::AlterPartitions`], or the answer was lost. This broker's metadata
-    /// includes the decision by now, unless it is late.
+    /// Handles the controller's response to an [`Effect::AlterPartitions`], or its loss. This broker's metadata
+    /// includes the decision by now, unless it lags.
     pub fn partitions_altered(
         &self,
         asked: &AlterPartition,
@@ -121,8 +121,8 @@ fn answer_of(wish: &PartitionAlteration, result: ItemResult<AlteredPartition>) -
         Ok(now) if now.leader_epoch == wish.leader_epoch => {
             InSyncAnswer::Decided { in_sync: now.isr, partition_epoch: now.partition_epoch }
         }
-        // A member of the wished set is fenced, or has started again. All other errors say that the controller
-        // and this broker do not have the same metadata, and an earlier wish may have been granted.
+        // A member of the proposed ISR is fenced or has restarted. All other errors mean that the controller and this
+        // broker have different metadata, so an earlier proposal may have been accepted.
         Err(error) if error.code == ErrorCode::IneligibleReplica => InSyncAnswer::Refused,
         Ok(_) | Err(_) => InSyncAnswer::Unknown,
     }

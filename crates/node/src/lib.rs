@@ -1,11 +1,10 @@
 //! The Headwater broker without sockets, threads or clock: API table, handlers, partitions,
 //! sessions.
 //!
-//! The node takes frames in and gives answers out; time, completed disk operations and committed
-//! metadata are inputs like requests. What it asks of the world it puts into an [`Outbox`]. So the
-//! same code serves behind real sockets and in a simulation.
+//! The node takes frames and returns responses. Time, completed disk operations and committed metadata are inputs, like
+//! requests. It puts its effects into an [`Outbox`]. So the same code runs behind real sockets and in a simulation.
 //!
-//! Start reading at `api/mod.rs`, the table of what is answered, then [`Worker::handle_frame`].
+//! Start reading at `api/mod.rs`, the table of supported APIs, then [`Worker::handle_frame`].
 //!
 //! ```
 //! use headwater_node::{Outbox, Now, Worker, WorkerId};
@@ -22,7 +21,7 @@
 //!
 //! ## Requests
 //!
-//! - A parked request has a ticket: its worker, its place and a generation.
+//! - A parked request has a ticket: its worker, its index and a generation.
 //! - Produces and offset commits let later requests of the same API begin early, so a producer's batches are
 //!   appended at once and committed together. Their answers wait in slots and leave in order.
 //! - `call.allows` is audited, and `would_allow` filters lists silently. The node counts audit entries in a bounded
@@ -36,8 +35,8 @@
 //! one is missing. It always scans a batch that it recompresses.
 //!
 //! - On a topic with schema validation, that scan happens earlier and also reads the schema ids (`schemas/mod.rs`).
-//! - A produce's timeout is for the other replicas, not for the leader's own sync. The leader keeps the records in
-//!   any case, and a producer that is told of a timeout sends them again.
+//! - A produce's timeout applies to the other replicas, not to the leader's own sync. The leader keeps the records in
+//!   any case, and a producer that gets a timeout sends them again.
 //! - If replicas leave the in-sync set after a record was committed, the produce succeeds. Apache Kafka answers
 //!   `NOT_ENOUGH_REPLICAS_AFTER_APPEND`.
 //! - After a retriable error, the producer's next four batches get the same error. `refused_batches.rs` says why.
@@ -69,9 +68,9 @@
 //!
 //! ## Replication
 //!
-//! Start at `fetchers/mod.rs` and `replica_session.rs`. If a follower's report of a sync gets no answer, its next
-//! fetch repeats it. Both carry the incarnation id of the follower's registration in a tagged field. No client
-//! learns that id, so no client can move a high watermark.
+//! Start at `fetchers/mod.rs` and `replica_session.rs`. If a follower's report of a sync gets no response, its next
+//! fetch repeats it. Both carry the incarnation id of the follower's registration in a tagged field. No client learns
+//! that id, so no client can move a high watermark.
 //!
 //! - After a failover, the truncations of up to 200 logs share five syncs (`partition/following.rs`).
 //! - DeleteRecords waits until each replica that is alive or may be elected has a durable new start. Another
@@ -89,8 +88,8 @@
 //! ## Mirrors
 //!
 //! The shell fetches from the source, and the leader appends the batches with their offsets and epochs
-//! (`partition/mirroring.rs`). It begins no epoch of its own before the stop. After the stop each new leader aborts
-//! the source's open transactions, at its first tick or write.
+//! (`partition/mirroring.rs`). It begins no epoch of its own until mirroring stops. After that, each new leader aborts
+//! the source's open transactions at its first tick or write.
 //!
 //! ## Tiered storage
 //!

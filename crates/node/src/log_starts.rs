@@ -6,10 +6,10 @@ use headwater_log::FolderError;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// Writes the checkpoints of these partitions, once for each of their folders. Blocks on the disk.
+/// Writes the checkpoints of these partitions, once per log directory. Blocks on the disk.
 ///
 /// # Errors
-/// The first folder that could not be written. The others are written all the same.
+/// The first log directory that could not be written. The others are still written.
 pub(crate) fn write(partitions: &[Arc<Partition>]) -> Result<(), FolderError> {
     let folders = partitions.iter().map(|partition| partition.folder());
     let folders: BTreeMap<_, _> = folders.map(|folder| (folder.token(), folder)).collect();

@@ -1,6 +1,6 @@
-//! The login of a connection on a SASL listener (KIP-43, KIP-152), and its renewal (KIP-368).
+//! The login of a connection on a SASL listener (KIP-43, KIP-152), and its re-authentication (KIP-368).
 //!
-//! [`Login::admit`] sees every request before its handler does. `api/sasl.rs` turns the outcomes into answers.
+//! [`Login::admit`] sees every request before its handler does. `api/sasl.rs` turns the outcomes into responses.
 
 use headwater_protocol::ApiKey;
 use headwater_security::sasl::{Random, Server, ServerLogin, Session, Step, Users};
@@ -11,10 +11,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 /// ApiVersions requests before the handshake. A client repeats the request if its version was too new.
 const VERSION_REQUESTS_MAX: u8 = 4;
 
-/// The least time between two renewals on one connection, in ms.
+/// The minimum time between two re-authentications on one connection, in ms.
 const RENEWAL_PAUSE_MS: u64 = 1_000;
 
-/// The part of the logins that all connections of a listener share.
+/// The SASL state that all connections of a listener share.
 #[doc(hidden)]
 #[derive(Debug)]
 #[non_exhaustive]
@@ -35,16 +35,16 @@ impl SaslListener {
     }
 }
 
-/// How far one connection has come.
+/// The login state of one connection.
 #[derive(Debug)]
 pub(crate) struct Login {
     listener: Arc<SaslListener>,
     /// Changes with each handshake, so that no nonce repeats.
     random: Random,
     phase: Phase,
-    /// Of the last login that has succeeded.
+    /// The session of the last successful login.
     session: Option<Session>,
-    /// When the last renewal began, on the monotonic clock.
+    /// When the last re-authentication began, on the monotonic clock.
     renewed_ms: Option<u64>,
 }
 
@@ -57,17 +57,17 @@ enum Phase {
         exchange: ServerLogin,
         framing: Framing,
     },
-    /// The end is on the monotonic clock.
+    /// `ends_ms` is the session's expiry on the monotonic clock.
     LoggedIn {
         ends_ms: Option<u64>,
     },
-    /// Nothing leads out of this phase.
+    /// This phase is final.
     Failed {
         reason: String,
     },
 }
 
-/// How the messages of a login travel.
+/// How SASL messages are framed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Framing {
     /// Each is a frame without a header. Version 0 of the handshake asks for this.
@@ -76,9 +76,9 @@ pub(crate) enum Framing {
     Requests,
 }
 
-/// The answer to a message of the client.
+/// The response to a client's SASL message.
 pub(crate) enum Exchanged {
-    /// The lifetime is 0 while the login goes on, and for a session without an end.
+    /// The lifetime is 0 while the login is incomplete, and for a session that never expires.
     Accepted { answer: Vec<u8>, lifetime_ms: i64 },
     /// The text is for the client.
     Refused { text: String },
@@ -122,7 +122,7 @@ impl Login {
         !self.has_failed()
     }
 
-    /// Begins a login or a renewal.
+    /// Begins a login or a re-authentication.
     pub fn shake_hands(&mut self, mechanism: &str, framing: Framing, now: Now) -> ErrorCode {
         let has_paused = self
             .renewed_ms
@@ -149,7 +149,7 @@ impl Login {
         ErrorCode::None
     }
 
-    /// Takes a message of the client. Gives `None` if no login is under way.
+    /// Handles a client's SASL message. Returns `None` if no login is in progress.
     pub fn exchange(&mut self, message: &[u8], users: &dyn Users, now: Now) -> Option<Exchanged> {
         let Phase::Exchanging { exchange, .. } = &mut self.phase else { return None };
         let mechanism = exchange.mechanism();
@@ -193,7 +193,7 @@ impl Login {
         self.phase = Phase::Failed { reason };
     }
 
-    /// The connection ends. Gives the reason if the login has failed.
+    /// Called when the connection closes. Returns the reason if the login has failed.
     pub fn end(&mut self) -> Option<String> {
         if let Phase::Exchanging { exchange, .. } = &self.phase
             && let Some(refusal) = exchange.coming_refusal()

@@ -27,12 +27,12 @@ pub struct MirrorNote {
     pub is_blocker: bool,
 }
 
-/// How far the copy of one partition is.
+/// The mirroring progress of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MirrorProgress {
-    /// Our log.
+    /// The position of the local log.
     pub position: MirrorPosition,
-    /// The source's high watermark, as last heard.
+    /// The source's last known high watermark.
     pub source_end: Option<EndOffset>,
     /// When the source last answered, on the monotonic clock.
     pub contact_ms: Option<u64>,
@@ -40,7 +40,7 @@ pub struct MirrorProgress {
     pub offsets_per_second: i64,
 }
 
-/// A request's question about a source.
+/// A query about a source cluster, made on behalf of a request.
 #[derive(Debug)]
 pub struct MirrorProbe {
     /// The mirror's name. It need not exist.
@@ -67,18 +67,18 @@ pub struct MirrorProbed {
 #[derive(Default)]
 struct Probes {
     queued: Vec<MirrorProbe>,
-    /// The requests of these, and of those that the shell has taken.
+    /// The requests that wait for a probe, whether it is queued or the shell has taken it.
     waiting: BTreeSet<Ticket>,
 }
 
-/// One for each node.
+/// The state that a node's requests share with its mirror tasks.
 #[derive(Default)]
 pub struct MirrorBoard {
     wake: OnceLock<Box<dyn Fn() + Send + Sync>>,
     probes: Mutex<Probes>,
     progress: Mutex<BTreeMap<TopicPartition, MirrorProgress>>,
     source_problems: Mutex<BTreeMap<String, String>>,
-    /// By mirror, with the time of their pass.
+    /// The findings of each mirror, with the time of the sync pass that made them.
     notes: Mutex<BTreeMap<String, (Vec<MirrorNote>, u64)>>,
 }
 
@@ -108,7 +108,7 @@ impl MirrorBoard {
         true
     }
 
-    /// The request waits no longer.
+    /// Withdraws the probe of a request that no longer waits.
     pub(crate) fn withdraw_probe(&self, ticket: Ticket) {
         let mut probes = self.probes.lock();
         probes.waiting.remove(&ticket);
@@ -140,7 +140,7 @@ impl MirrorBoard {
         self.progress.lock().get(&partition).copied()
     }
 
-    /// Forgets the progress of the other partitions. `keep` must not use the board.
+    /// Drops the progress of the partitions that `keep` rejects. `keep` must not use the board.
     pub fn retain_progress(&self, mut keep: impl FnMut(TopicPartition) -> bool) {
         self.progress.lock().retain(|&partition, _| keep(partition));
     }
@@ -169,12 +169,12 @@ impl MirrorBoard {
         self.timed_notes(mirror).map(|(notes, _)| notes).unwrap_or_default()
     }
 
-    /// The same with the time of their pass.
+    /// Like `notes`, with the time when their sync pass began.
     pub(crate) fn timed_notes(&self, mirror: &str) -> Option<(Vec<MirrorNote>, u64)> {
         self.notes.lock().get(mirror).cloned()
     }
 
-    /// The sync task of a mirror has ended here.
+    /// Drops a mirror's notes when its sync task ends on this broker.
     pub fn clear_notes(&self, mirror: &str) {
         self.notes.lock().remove(mirror);
     }

@@ -8,7 +8,7 @@ use headwater_metadata::extension::MirrorTopic;
 use headwater_metadata::image::Image;
 
 impl Node {
-    /// The shell's mirror tasks and the requests meet here.
+    /// The state that the shell's mirror tasks share with requests.
     #[doc(hidden)]
     pub fn mirror_board(&self) -> &MirrorBoard {
         &self.mirror_board
@@ -20,7 +20,7 @@ impl Node {
         self.facts().take_aborts()
     }
 
-    /// The view has a new image.
+    /// Applies a new metadata image.
     pub(crate) fn follow_mirrors(&self, old: &Image, new: &Image) {
         self.producer_ids.drop_block_below(new.early_producer_ids_end());
         if old.mirrors().chain(new.mirrors()).next().is_some() {

@@ -1,10 +1,10 @@
-//! Replicas on their way from one log folder of this broker to another (KIP-113).
+//! Moves replicas between the log directories of this broker (KIP-113).
 //!
-//! A move copies the log batch by batch into a folder that does not count as a replica, beside the requests.
-//! At its end requests wait, as for a log that is being opened: the rest is copied and synced, the copy gets
-//! the replica's name, the old folder is deleted, and the partition serves from the new one. The folders
-//! decide where a replica is; the metadata is told afterwards. If a crash leaves both, they hold the same,
-//! and the one that the metadata names stays.
+//! A move copies the log batch by batch into a directory that does not count as a replica, while requests continue. In
+//! the final step requests wait, as for a log that is being opened: the rest is copied and synced, the copy gets the
+//! replica's name, the old directory is deleted, and the partition serves from the new one. The directories decide
+//! where a replica is; the metadata is updated afterwards. If a crash leaves both, they have the same records, and the
+//! one that the metadata names stays.
 //!
 //! Steps run on an I/O thread, a bounded number of bytes each, so that moves take turns.
 
@@ -23,14 +23,15 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use thiserror::Error;
 
-/// How often a move may go back without copying anything new. The replica's epochs may not match its records.
+/// How often a copy may be truncated or restarted without making progress. The replica's epochs may not match its
+/// records.
 const SETBACKS_MAX: u32 = 16;
-/// Copied before another move has its turn, in bytes.
+/// The bytes that a move copies before it yields to another move.
 const STEP_BYTES: i64 = 8 << 20;
 /// An allowance that is never used up.
 const UNLIMITED: i64 = i64::MAX;
 
-/// Why a move ended before its end.
+/// Why a move failed.
 #[derive(Debug, Error)]
 pub(crate) enum MoveError {
     #[error(transparent)]
@@ -55,7 +56,7 @@ pub(crate) enum MoveError {
     Setbacks,
 }
 
-/// One replica on its way.
+/// The move of one replica.
 pub(crate) struct Move {
     partition: Arc<Partition>,
     to: Arc<Folder>,
@@ -65,13 +66,13 @@ pub(crate) struct Move {
     /// End of the copy, and its bytes, for DescribeLogDirs.
     end: AtomicI64,
     size_bytes: AtomicU64,
-    /// How often the copy was cut or begun anew since it was longest, and its end then.
+    /// How often the copy was truncated or restarted since it reached its highest end offset, and that offset.
     setbacks: Mutex<(u32, EndOffset)>,
-    /// Bytes that may be copied before more are allowed.
+    /// The bytes that the throttle still allows.
     allowance: AtomicI64,
     /// Whether a step is queued or running.
     queued: AtomicBool,
-    /// Whether the partition's syncs are held for its end, which therefore is not put off.
+    /// Whether the partition's syncs are paused for the final step, which therefore must not be delayed.
     ending: AtomicBool,
     over: AtomicBool,
     moves: Weak<Moves>,
@@ -81,9 +82,9 @@ pub(crate) struct Move {
 enum Step {
     /// There is more to do.
     More,
-    /// There is more to do later: somebody queues the next step.
+    /// There is more to do later. Another event queues the next step.
     Later,
-    /// It arrived, or was given up.
+    /// The move has finished, or was abandoned.
     Over,
 }
 
@@ -105,7 +106,7 @@ impl Move {
         }
     }
 
-    /// Where it goes.
+    /// The target log directory.
     pub fn to(&self) -> &Arc<Folder> {
         &self.to
     }
@@ -121,7 +122,7 @@ impl Move {
         (end, self.size_bytes.load(Ordering::Relaxed))
     }
 
-    /// Has the next step done, unless one is queued already.
+    /// Queues the next step, unless one is queued already.
     pub fn queue(self: &Arc<Self>, out: &mut Outbox) {
         let Some(moves) = self.moves.upgrade() else { return };
         if self.queued.swap(true, Ordering::AcqRel) {
@@ -198,7 +199,7 @@ impl Move {
                 break;
             }
         }
-        // As much as possible before the partition's lock is taken.
+        // Sync as much as possible before taking the partition's lock.
         copy.sync(&**self.to.disk())?;
         Ok(match self.partition.finish_move(self, copy, now, out)? {
             Finish::Done | Finish::Gone => Step::Over,
@@ -209,7 +210,7 @@ impl Move {
         })
     }
 
-    /// Gives a piece to the copy, and returns its bytes.
+    /// Applies a chunk to the copy, and returns its size in bytes.
     pub fn follow(&self, copy: &mut Copy, piece: Piece, now: Now) -> Result<i64, MoveError> {
         let bytes = piece.bytes();
         let create = |start, config| {
@@ -223,7 +224,7 @@ impl Move {
         };
         let (count, longest) = &mut *self.setbacks.lock();
         match copy.follow(piece, create, now) {
-            // The replica may have been cut while its file was read.
+            // The replica may have been truncated while its file was read.
             Err(MoveError::Batch(_)) if *count < SETBACKS_MAX => *count += 1,
             followed => {
                 let log = followed?;
@@ -246,10 +247,10 @@ pub(crate) struct Moves {
     under_way: Mutex<Vec<Arc<Move>>>,
     facts: Arc<Facts>,
     stopped: AtomicBool,
-    /// Makes names of copies that were never used before: drawn at the start, then counted.
+    /// Chosen at random at startup. Together with `count`, it makes the names of copies unique.
     seed: u64,
     count: AtomicU64,
-    /// The time when it was last told.
+    /// The time of the latest call of `tick` or `begin`.
     now: Mutex<Now>,
 }
 
@@ -258,14 +259,14 @@ impl Moves {
         Self { seed, facts, ..Self::default() }
     }
 
-    /// A new part for the name of a copy.
+    /// A unique id for the name of a copy.
     pub fn unique(&self) -> Uuid {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
         let wide = (u128::from(self.seed) << 64) | u128::from(count);
         Uuid(wide.to_be_bytes())
     }
 
-    /// Takes a new one in and has it begin.
+    /// Registers a new move and starts it.
     pub fn begin(&self, new: &Arc<Move>, rate: Option<u64>, now: Now, out: &mut Outbox) {
         if rate.is_some() {
             // The next tick allows the first bytes.
@@ -276,7 +277,7 @@ impl Moves {
         new.queue(out);
     }
 
-    /// Time has passed: `rate`, in bytes a second, allows more to be copied.
+    /// Refills the moves' throttles for the elapsed time. `rate` is in bytes per second.
     pub fn tick(&self, rate: Option<u64>, now: Now, out: &mut Outbox) {
         let before = std::mem::replace(&mut *self.now.lock(), now);
         let passed_ms = now.monotonic_ms.saturating_sub(before.monotonic_ms).min(1_000);
@@ -289,7 +290,7 @@ impl Moves {
                 Some(rate) => {
                     let share = rate.saturating_mul(passed_ms) / 1_000 / count;
                     let share = i64::try_from(share).unwrap_or(UNLIMITED);
-                    // Nothing is saved up, but what was taken too much is paid back.
+                    // Unused allowance does not accumulate, but any excess is paid back.
                     let before = one.allowance.load(Ordering::Acquire).min(0);
                     one.allowance.store(before.saturating_add(share), Ordering::Release);
                 }
@@ -298,8 +299,7 @@ impl Moves {
         }
     }
 
-    /// Nothing is copied any more: the broker stops. Copies that are not finished are put away by
-    /// the next start.
+    /// Stops all moves, because the broker is stopping. The next startup discards unfinished copies.
     pub fn stop(&self) {
         self.stopped.store(true, Ordering::Release);
         for one in std::mem::take(&mut *self.under_way.lock()) {

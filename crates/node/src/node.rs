@@ -1,8 +1,8 @@
 //! The broker without sockets, threads or clock.
 //!
-//! What all workers share: the cluster's image, the partitions held here, the fetch sessions, the
-//! producer ids. Requests come in through a [`Worker`](crate::Worker); what happens elsewhere (a
-//! committed image, a completed sync, the passing of time) comes in through the methods here.
+//! The state that all workers share: the metadata image, the local partitions, the fetch sessions and the producer ids.
+//! Requests enter through a [`Worker`](crate::Worker). Other inputs (a committed image, a completed sync, a tick) enter
+//! through the methods here.
 
 mod applying;
 mod closing;
@@ -56,39 +56,39 @@ use rpds::RedBlackTreeMapSync;
 use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, OnceLock};
 
-/// What a node starts with.
+/// The inputs for starting a node.
 pub struct NodeStart {
     /// This broker.
     pub me: BrokerId,
-    /// What the broker was started with.
+    /// The broker's startup configuration.
     pub server: Arc<ServerConfig>,
-    /// Its log folders, opened and locked.
+    /// Its log directories, opened and locked.
     pub folders: Vec<Arc<Folder>>,
-    /// Who may do what.
+    /// Authorizes requests.
     pub authorizer: Arc<dyn Authorizer>,
-    /// What the metadata quorum's state is read from.
+    /// Provides the state of the metadata quorum.
     pub quorum: Arc<dyn QuorumSource>,
-    /// From which the node draws what must not repeat from run to run.
+    /// The random seed for values that must differ from run to run.
     pub seed: u64,
 }
 
 /// The cluster as this broker sees it, at one position of the metadata log.
 #[derive(Clone)]
 pub struct View {
-    /// What the cluster is.
+    /// The cluster's metadata.
     pub image: Arc<Image>,
-    /// The partitions held here.
+    /// The partitions that this broker hosts.
     pub partitions: RedBlackTreeMapSync<TopicPartition, Arc<Partition>>,
     /// The broker's settings in force.
     pub settings: Arc<BrokerConfig>,
-    /// What of them groups run by.
+    /// The group coordinator's part of the settings.
     pub(crate) group_settings: headwater_group::Settings,
-    /// Whether the metadata has all that was decided before this run of the broker.
+    /// Whether the metadata includes everything that was committed before this broker started.
     pub(crate) has_caught_up: bool,
 }
 
 impl View {
-    /// The partition, if it is held here.
+    /// The partition, if this broker hosts it.
     pub fn partition(&self, topic: TopicId, partition: i32) -> Option<&Arc<Partition>> {
         self.partitions.get(&TopicPartition { topic, partition: PartitionIndex(partition) })
     }
@@ -139,7 +139,7 @@ pub struct Node {
     cleaners: Arc<Cleaners>,
     requests: RequestCounts,
     incarnation: OnceLock<Uuid>,
-    /// The time when it was last told.
+    /// The wall clock time of the last tick or retention pass.
     wall_ms: AtomicI64,
 }
 
@@ -217,17 +217,17 @@ impl Node {
         self.me
     }
 
-    /// What the broker was started with.
+    /// The broker's startup configuration.
     pub fn server(&self) -> &Arc<ServerConfig> {
         &self.server
     }
 
-    /// The log folders.
+    /// The log directories.
     pub fn folders(&self) -> &[Arc<Folder>] {
         self.folders.all()
     }
 
-    /// Whether one of the log folders held a partition when the broker started.
+    /// Whether one of the log directories held a partition when the broker started.
     pub(crate) fn was_found(&self, key: TopicPartition) -> bool {
         self.folders.found(key).next().is_some()
     }
@@ -237,7 +237,7 @@ impl Node {
         &*self.rights.embedded
     }
 
-    /// How the metadata quorum stands.
+    /// The status of the metadata quorum.
     pub fn quorum(&self) -> QuorumStatus {
         self.quorum.status()
     }
@@ -247,12 +247,12 @@ impl Node {
         self.quorum.is_left_behind()
     }
 
-    /// The cluster as it stands now.
+    /// The current view of the cluster.
     pub fn view(&self) -> Arc<View> {
         self.view.load_full()
     }
 
-    /// This run of the broker is about to register, under this id.
+    /// Records the incarnation id with which this broker is about to register.
     pub(crate) fn note_incarnation(&self, id: Uuid) {
         // A second registration of the same run has the same id.
         let _ = self.incarnation.set(id);
@@ -263,14 +263,14 @@ impl Node {
         self.incarnation.get().copied()
     }
 
-    /// Whether the metadata knows this run of the broker. Registration gives the partitions that an earlier run led
-    /// a new epoch.
+    /// Whether this incarnation of the broker is registered in the metadata. Registration gives a new epoch to the
+    /// partitions that an earlier incarnation led.
     pub(crate) fn is_registered(&self, image: &Image) -> bool {
         self.own_registration(image).is_some()
     }
 
-    /// The registration of this run of the broker. If another process has taken the node id, this one must not speak
-    /// for it, and gets `None`.
+    /// The registration of this incarnation of the broker. `None` if another process has taken the node id, because
+    /// this one must not act on its behalf.
     pub fn own_registration<'i>(&self, image: &'i Image) -> Option<&'i Arc<BrokerImage>> {
         image.broker(self.me).filter(|own| Some(own.incarnation_id) == self.incarnation())
     }
@@ -291,23 +291,23 @@ impl Node {
         self.waiting_producers.all(now)
     }
 
-    /// Requests taken up since the start, by the API's name.
+    /// The number of requests since startup, by API name.
     pub fn request_counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
         self.requests.by_api()
     }
 
-    /// The same by the API's name and version, without those that never came.
+    /// The number of requests by API name and version. Zero counts are omitted.
     pub fn request_counts_by_version(&self) -> impl Iterator<Item = (&'static str, usize, u64)> {
         self.requests.by_version()
     }
 
-    /// Error codes in answers since the start, by the names of API and error; `NONE` is success. An answer
-    /// about several partitions has a code for each.
+    /// Error codes in responses since startup, by API name and error name; `NONE` is success. A response about several
+    /// partitions has a code for each.
     pub fn error_counts(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
         self.requests.by_error()
     }
 
-    /// Where another broker takes this one's requests: host and port. `None` if the metadata does not say.
+    /// Another broker's inter-broker host and port. `None` if the metadata has none.
     pub fn address_of(&self, broker: BrokerId) -> Option<(String, u16)> {
         fetchers::address_of(&self.view.load().image, broker, &self.server.inter_broker_listener)
     }
@@ -317,7 +317,7 @@ impl Node {
         self.group_statuses_with_ranges(now, out).0
     }
 
-    /// The same, and for each group the number of its offsets that are out of range.
+    /// Like `group_statuses`, with each group's number of out-of-range offsets.
     #[doc(hidden)]
     pub fn group_statuses_with_ranges(
         &self,
@@ -327,12 +327,12 @@ impl Node {
         self.groups.statuses(&self.view(), now, out)
     }
 
-    /// What happened since the last time that whoever runs the broker should be told of.
+    /// The events since the last call that the operator should know about.
     pub fn take_facts(&self) -> Vec<Fact> {
         self.facts.take()
     }
 
-    /// The committed records that replicas have given up since the last call. The operator should be warned of them.
+    /// The committed records that replicas have truncated since the last call. The operator should be warned of them.
     pub fn take_cuts(&self) -> Vec<crate::CutRecords> {
         self.facts.take_cuts()
     }
@@ -356,12 +356,12 @@ impl Node {
         &self.requests
     }
 
-    /// The bounds that the shell keeps.
+    /// The network limits that the shell enforces.
     pub fn network_settings(&self) -> NetworkSettings {
         NetworkSettings::of(&self.view.load().settings)
     }
 
-    /// Ends a round of requests: what was written in it is synced.
+    /// Ends a round of requests, and starts syncing its writes.
     pub fn end_round(&self, out: &mut Outbox) {
         for folder in self.folders() {
             folder.begin_sync(out);
@@ -376,26 +376,26 @@ impl Node {
         self.report_changes(out);
     }
 
-    /// Partitions of the offsets topic whose groups have timers that have ended by `now`. While several
-    /// threads call [`Node::attend`], this tells whether all of that work is done.
+    /// Partitions of the offsets topic whose groups have timers that have expired by `now`. While several threads call
+    /// [`Node::attend`], this shows whether all of that work is done.
     pub fn groups_due(&self, now: Now) -> Vec<i32> {
         self.groups.due(now)
     }
 
-    /// Something is due at the groups that are kept in a partition of the offsets topic, as an
-    /// [`Effect::Attend`](crate::Effect::Attend) has asked.
+    /// Does the due work of the groups in a partition of the offsets topic, as requested by an
+    /// [`Effect::Attend`](crate::Effect::Attend).
     pub fn attend(&self, partition: i32, now: Now, out: &mut Outbox) {
         self.groups.attend(self, partition, now, out);
-        // What was decided is to become durable, whoever called.
+        // Start syncing the new records here, so that it does not depend on the caller.
         self.end_round(out);
     }
 
-    /// Whether a folder gets no new replicas (KIP-1066).
+    /// Whether a log directory gets no new replicas (KIP-1066).
     pub(crate) fn is_cordoned(&self, folder: &Arc<Folder>, settings: &BrokerConfig) -> bool {
         self.folders.is_cordoned(folder, settings)
     }
 
-    /// What of a list of folders to cordon names none of this broker's.
+    /// The entries in a list of log directories to cordon that this broker does not have.
     pub(crate) fn unknown_folders<'n>(&self, list: &'n str) -> Vec<&'n str> {
         self.folders.unknown(list)
     }

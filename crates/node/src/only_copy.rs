@@ -1,4 +1,4 @@
-//! Partitions whose only copy belongs in a log folder that this broker lacks.
+//! Partitions whose only copy belongs in a log directory that this broker lacks.
 //!
 //! Neither an empty log nor an outdated one may take the place of that copy.
 
@@ -11,7 +11,7 @@ use headwater_types::{DirectoryId, PartitionIndex, TopicPartition};
 use std::sync::Arc;
 
 impl Node {
-    /// Whether the folder with the only copy is missing, and nobody has put the files into another one.
+    /// Whether the log directory with the only copy is missing, and the files were not moved to another one.
     pub(crate) fn misses_only_copy(&self, topic: &TopicImage, partition: PartitionIndex) -> bool {
         topic.partition(partition).is_some_and(|image| self.lacks_folder_of_only_copy(image))
             && !self.was_found(TopicPartition { topic: topic.id, partition })
@@ -25,8 +25,9 @@ impl Node {
         image.directory_of(self.me()).is_some_and(is_missing) && image.has_only_copy_on(self.me())
     }
 
-    /// A folder is back after a run without it. Keeps its logs as strays if they were given up meanwhile, and the
-    /// folder with the newer records is missing now. To be called with current metadata, before the broker registers.
+    /// Handles a log directory that is back after a run without it. Keeps its logs as strays if they were abandoned
+    /// meanwhile, and the log directory with the newer records is now missing. Call it with current metadata, before
+    /// the broker registers.
     pub(crate) fn put_given_up_aside(&self, folder: &Folder) -> Result<(), FolderError> {
         let view = self.view();
         for found in folder.log_folder().found() {

@@ -1,4 +1,4 @@
-//! Everything a step of the node asks of the world outside its worker, in the order it was asked.
+//! The effects that a step of the node requests from outside its worker, in order.
 //!
 //! Storage is the exception: reads and appends are immediate calls of the injected `Disk`, and its
 //! submitted operations come back as completions of their own.
@@ -9,10 +9,10 @@ use crate::shell::Due;
 use headwater_metadata::command::{AlterPartition, Command, CommandError, CommandReply};
 use headwater_types::{BrokerId, Ticket};
 
-/// What a parked request learns when it is resumed.
+/// Why a parked request is resumed.
 #[derive(Debug)]
 pub enum Wake {
-    /// A partition's end that it waited for was reached, or may have been.
+    /// A partition has reached the awaited offset, or may have.
     Reached,
     /// Its deadline has passed.
     Deadline,
@@ -29,11 +29,10 @@ pub enum Wake {
 /// Work that may block for long and so runs on the shell's I/O threads.
 pub type Job = Box<dyn FnOnce() -> JobOutcome + Send>;
 
-/// What a [`Job`] came to; the request that asked for it knows what to make of it.
+/// The result of a [`Job`]. The request that submitted the job knows its type.
 pub type JobOutcome = Box<dyn std::any::Any + Send>;
 
-/// Work on the I/O threads that tells whoever it concerns by an outbox of its own, which is delivered
-/// when it has ended.
+/// Work for the I/O threads. It reports its results through its own outbox, which is delivered when the task ends.
 pub type Task = Box<dyn FnOnce(&mut Outbox) + Send>;
 
 /// Which of the shell's I/O threads run a [`Task`].
@@ -41,7 +40,7 @@ pub type Task = Box<dyn FnOnce(&mut Outbox) + Send>;
 pub enum Pool {
     /// For the opening of logs and the reading of cold data, at most one task a partition: requests wait for them.
     Open,
-    /// For what nobody waits for.
+    /// For work that no request waits for.
     Background,
     /// For compaction: [`CLEANERS_MAX`](crate::CLEANERS_MAX) tasks may run at a time, and each may
     /// take long.
@@ -52,38 +51,37 @@ pub enum Pool {
 pub enum Effect {
     /// Resume a request, perhaps of another worker.
     Wake(Ticket, Wake),
-    /// Hand a command to the controller; resume `reply_to` with its answer, if anybody waits.
+    /// Send a command to the controller, and resume `reply_to`, if set, with the reply.
     Command {
-        /// Who waits.
+        /// The waiting request.
         reply_to: Option<Ticket>,
-        /// What to decide.
+        /// The command for the controller.
         command: Command,
     },
-    /// Run a job on an I/O thread; resume `reply_to` with its outcome, if anybody waits.
+    /// Run a job on an I/O thread, and resume `reply_to`, if set, with its outcome.
     Job {
-        /// Who waits.
+        /// The waiting request.
         reply_to: Option<Ticket>,
-        /// What to run.
+        /// The job to run.
         job: Job,
     },
     /// Run a task on an I/O thread.
     Task {
-        /// On which.
+        /// The thread pool to use.
         pool: Pool,
-        /// What to run.
+        /// The task to run.
         task: Task,
     },
-    /// Call [`Node::attend`](crate::Node::attend): something is due at the groups that are kept in a
-    /// partition.
+    /// Call [`Node::attend`](crate::Node::attend): the groups in a partition have work that is due.
     Attend {
         /// Which partition of the offsets topic.
         partition: i32,
-        /// When, on the monotonic clock; at once where that has passed, or is not said. An earlier call
-        /// does not stand for this one.
+        /// The time on the monotonic clock. `None` or a past time means at once. An earlier call does not replace this
+        /// one.
         at_ms: Option<u64>,
     },
-    /// Hand a leader's wishes for in-sync sets to the active controller, and call
-    /// [`Node::partitions_altered`](crate::Node::partitions_altered) with its answer.
+    /// Send a leader's proposed ISR changes to the active controller, and call
+    /// [`Node::partitions_altered`](crate::Node::partitions_altered) with the response.
     AlterPartitions(AlterPartition),
     /// Send a request to another broker, and call [`Node::answered`](crate::Node::answered) with its answer.
     Ask(Box<Ask>),
@@ -91,20 +89,20 @@ pub enum Effect {
     Replicate {
         /// The leader.
         leader: BrokerId,
-        /// When, on the monotonic clock; at once where that has passed, or is not said.
+        /// The time on the monotonic clock. `None` or a past time means at once.
         at_ms: Option<u64>,
     },
     /// Call [`Node::run_due`](crate::Node::run_due).
     Schedule {
         /// The work.
         due: Due,
-        /// When, on the monotonic clock; at once where that has passed, or is not said.
+        /// The time on the monotonic clock. `None` or a past time means at once.
         at_ms: Option<u64>,
     },
 }
 
 impl Effect {
-    /// Asks for work at a time. Shells of the first release know the work of groups as [`Effect::Attend`].
+    /// Schedules work. Shells of the first release expect the work of groups as [`Effect::Attend`].
     pub(crate) fn schedule(due: Due, at_ms: Option<u64>) -> Self {
         match due {
             Due::Groups(partition) => Self::Attend { partition, at_ms },
@@ -156,22 +154,22 @@ pub struct Outbox {
 }
 
 impl Outbox {
-    /// Nothing asked yet.
+    /// An empty outbox.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// Asks for one more thing.
+    /// Adds an effect.
     pub fn push(&mut self, effect: Effect) {
         self.effects.push(effect);
     }
 
-    /// Wakes a parked request: a partition's end was reached.
+    /// Wakes a parked request, because a partition has reached the awaited offset.
     pub fn wake(&mut self, ticket: Ticket) {
         self.effects.push(Effect::Wake(ticket, Wake::Reached));
     }
 
-    /// Whether nothing is asked.
+    /// Whether the outbox has no effects.
     pub fn is_empty(&self) -> bool {
         self.effects.is_empty() && self.share_asks.is_empty()
     }
@@ -184,7 +182,7 @@ impl Outbox {
         std::mem::take(&mut self.share_asks)
     }
 
-    /// Takes what was asked, oldest first; the buffer is kept for the next step.
+    /// Takes the effects, oldest first. The buffer is kept for the next step.
     pub fn drain(&mut self) -> std::vec::Drain<'_, Effect> {
         self.effects.drain(..)
     }

@@ -9,62 +9,61 @@ use crate::reply::Reply;
 use headwater_types::{Ticket, WorkerId};
 use std::collections::BTreeSet;
 
-/// How many requests may wait on one worker; beyond it a connection is closed rather than let grow.
+/// How many requests may be parked on one worker. Beyond that, a connection is closed so that the table does not grow.
 /// 10,000 connections with their usual five requests each fit eight times over.
 pub const PARKED_MAX: usize = 1 << 19;
 
 /// Whether a resumed request is done.
 pub enum Progress<T> {
-    /// This is its answer.
+    /// The request is done, with this response.
     Done(T),
-    /// It goes on waiting.
+    /// The request keeps waiting.
     Waits,
-    /// What stood in the way of its handling is gone, and this is what its handler says: perhaps
-    /// that it waits for something else, with a deadline of its own.
+    /// The request is no longer blocked, and this is its handler's result. The handler may park it again with a new
+    /// deadline.
     Handled(Answer<T>),
 }
 
-/// A request that waits for something, kept in the file of its handler.
+/// A request that waits for an event. Each implementation is in the file of its handler.
 pub trait Parked: Send {
-    /// What it will be answered with.
+    /// The type of its response.
     type Response;
 
-    /// Something happened that it may have waited for. A wake may come twice, or too early.
+    /// Handles an event that the request may be waiting for. A wake may come twice, or too early.
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<Self::Response>;
 
-    /// Nobody waits for the answer any more, or it has been given: take back what was registered
-    /// elsewhere under `ticket`.
+    /// Removes all registrations under `ticket`. Called when the request was answered or abandoned.
     fn retire(&mut self, _node: &Node, _ticket: Ticket) {}
 }
 
-/// What became of a resumed request, whichever API it is of.
+/// The outcome of resuming a request of any API.
 pub(crate) enum Resumed {
-    /// This is its answer.
+    /// The response is ready.
     Ready(Reply),
-    /// This is its answer, and the connection closes behind it.
+    /// The response is ready, and the connection closes after it.
     Last(Reply),
     /// Nothing is to be sent.
     Silent,
-    /// It was no request, but the delay of a quota.
+    /// A quota's throttle delay has ended. The entry was not a request.
     Unmuted,
     /// The connection must be closed.
     Close,
-    /// It goes on waiting.
+    /// The request keeps waiting.
     Waits,
-    /// It goes on waiting, for something else.
+    /// The request now waits for something else.
     WaitsAnew {
-        /// Until then.
+        /// The new deadline.
         deadline_ms: Option<u64>,
     },
 }
 
-/// A [`Parked`] of any API, with what encoding its answer needs.
+/// A [`Parked`] of any API that can encode its own response.
 pub(crate) trait ParkedReply: Send {
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Resumed;
     fn retire(&mut self, node: &Node, ticket: Ticket);
 }
 
-/// What the table keeps of a parked request.
+/// The table's entry for a parked request.
 pub(crate) struct Entry {
     pub connection: ConnectionId,
     pub slot: SlotNumber,
@@ -78,7 +77,7 @@ enum Place {
     Free,
     /// A handler has taken the ticket and is still running.
     Reserved,
-    /// Waits.
+    /// A request is parked here.
     Parked(Box<Entry>),
     /// Taken out while it is being resumed.
     Resuming,
@@ -112,7 +111,7 @@ impl ParkedTable {
         Some(Ticket { worker: self.worker, place, generation: 0 })
     }
 
-    /// Gives a ticket back, whatever was parked under it.
+    /// Releases a ticket, and drops any request that is parked under it.
     pub fn release(&mut self, ticket: Ticket) {
         let Some((generation, state)) = self.places.get_mut(ticket.place as usize) else { return };
         if *generation != ticket.generation || matches!(state, Place::Free) {
@@ -154,7 +153,7 @@ impl ParkedTable {
         }
     }
 
-    /// Takes a request out to resume it; `None` when the ticket is an old one.
+    /// Takes a request out to resume it. `None` if the ticket is stale.
     pub fn take(&mut self, ticket: Ticket) -> Option<Box<Entry>> {
         let (generation, state) = self.places.get_mut(ticket.place as usize)?;
         if *generation != ticket.generation {
@@ -169,14 +168,14 @@ impl ParkedTable {
         }
     }
 
-    /// Puts a request back that goes on waiting.
+    /// Puts back a request that keeps waiting.
     pub fn put_back(&mut self, ticket: Ticket, entry: Box<Entry>) {
         if let Some((_, state)) = self.places.get_mut(ticket.place as usize) {
             *state = Place::Parked(entry);
         }
     }
 
-    /// Puts a request back that waits for something else now.
+    /// Puts back a request with a new deadline.
     pub fn put_back_until(
         &mut self,
         ticket: Ticket,
@@ -192,7 +191,7 @@ impl ParkedTable {
         self.put_back(ticket, entry);
     }
 
-    /// Gives back the ticket of a request that was taken out and is done.
+    /// Releases the ticket of a request that was taken out and is done.
     pub fn finish(&mut self, ticket: Ticket, entry: &Entry) {
         if let Some(deadline_ms) = entry.deadline_ms {
             self.deadlines.remove(&(deadline_ms, ticket));
@@ -200,7 +199,7 @@ impl ParkedTable {
         self.release(ticket);
     }
 
-    /// Whose request waits under a ticket.
+    /// The connection whose request is parked under a ticket.
     pub fn connection_of(&self, ticket: Ticket) -> Option<ConnectionId> {
         match self.places.get(ticket.place as usize)? {
             (generation, Place::Parked(entry)) if *generation == ticket.generation => {
@@ -215,7 +214,7 @@ impl ParkedTable {
         self.deadlines.first().map(|(deadline_ms, _)| *deadline_ms)
     }
 
-    /// A request whose deadline has passed; its deadline is forgotten, the request is not.
+    /// Removes an expired deadline and returns its ticket. The request stays parked.
     pub fn pop_expired(&mut self, monotonic_ms: u64) -> Option<Ticket> {
         let &(deadline_ms, ticket) = self.deadlines.first()?;
         if deadline_ms > monotonic_ms {

@@ -1,7 +1,7 @@
-//! The field by which a broker names itself to another broker that has connected to it.
+//! The field by which a broker identifies itself to another broker that has connected to it.
 //!
-//! Kafka's DescribeCluster names the cluster, but not the broker that answers. So a broker marks its request with a
-//! tagged field (KIP-482), and the answer has one too. Release 0.1.0 ignores the mark.
+//! Kafka's DescribeCluster identifies the cluster, but not the responding broker. So a broker marks its request with a
+//! tagged field (KIP-482), and the response has one too. Release 0.1.0 ignores the field.
 
 use crate::node::Node;
 use bytes::Bytes;
@@ -10,7 +10,7 @@ use headwater_protocol::messages::describe_cluster::{
 };
 use headwater_types::{BrokerId, DirectoryId, Uuid};
 
-/// In a request: no bytes. In an answer: the node id as an int32, big endian, then 16 bytes for each log folder.
+/// In a request: no bytes. In a response: the node id as an int32, big endian, then 16 bytes for each log directory.
 const IDENTITY_TAG: u32 = 10_000;
 
 /// The broker at the other end of a connection.
@@ -19,7 +19,7 @@ const IDENTITY_TAG: u32 = 10_000;
 pub struct PeerIdentity {
     /// Its node id.
     pub broker: BrokerId,
-    /// The ids of its log folders. They differ even if operators have given two clusters the same id.
+    /// The ids of its log directories. They differ even if operators have given two clusters the same id.
     pub folders: Vec<DirectoryId>,
 }
 
@@ -31,7 +31,7 @@ impl PeerIdentity {
         request
     }
 
-    /// Names this broker in the response, if the request asks for that.
+    /// Adds this broker's identity to the response, if the request asks for it.
     pub(crate) fn answer(
         node: &Node,
         request: &DescribeClusterRequest,
@@ -44,7 +44,7 @@ impl PeerIdentity {
         }
     }
 
-    /// The broker that has answered [`PeerIdentity::question`]. `None` if it does not name itself.
+    /// The broker that has answered [`PeerIdentity::question`]. `None` if it does not identify itself.
     pub fn read_from(response: &DescribeClusterResponse) -> Option<Self> {
         let (broker, folders) =
             response.unknown_tagged_fields.get(IDENTITY_TAG)?.split_first_chunk()?;

@@ -1,4 +1,4 @@
-//! Which of this broker's log folders holds a partition, or shall.
+//! Finds or chooses the log directory for each partition on this broker.
 
 use crate::folder::Folder;
 use crate::partition::Partition;
@@ -10,23 +10,24 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Stands for all log folders where some are to be named.
+/// The wildcard in a list of log directories.
 const ALL_FOLDERS: &str = "*";
 
-/// The log folders, and what they held when the broker started.
+/// The log directories, and the partitions that they held at startup.
 pub(crate) struct Folders {
     all: Vec<Arc<Folder>>,
-    /// The same, as they were configured.
+    /// Their paths as configured.
     configured: Vec<PathBuf>,
-    /// Which of them held which partition: more than one only after a crash at the end of a move.
+    /// The indexes of the log directories that held each partition. There are several only after a crash at the end of
+    /// a move.
     found: BTreeMap<TopicPartition, Vec<usize>>,
     /// The partitions whose topic id cannot be read, by their topic's name. A power cut may have torn that file.
     found_by_name: BTreeMap<String, BTreeMap<PartitionIndex, usize>>,
-    /// Those of `found` that the start has put aside.
+    /// The entries of `found` that were set aside at startup.
     put_aside: Mutex<BTreeSet<(TopicPartition, DirectoryId)>>,
 }
 
-/// How many partitions each folder holds, while new ones are placed.
+/// How many partitions each log directory holds, while new ones are placed.
 pub(crate) struct Held(Vec<usize>);
 
 impl Folders {
@@ -49,31 +50,32 @@ impl Folders {
         Self { all, configured, found, found_by_name, put_aside: Mutex::default() }
     }
 
-    /// All of them.
+    /// All log directories.
     pub fn all(&self) -> &[Arc<Folder>] {
         &self.all
     }
 
-    /// Those that held a partition when the broker started.
+    /// The log directories that held a partition when the broker started.
     pub fn found(&self, key: TopicPartition) -> impl Iterator<Item = &Arc<Folder>> {
         let places = self.found.get(&key).map_or(&[][..], Vec::as_slice);
         let folders = places.iter().filter_map(|place| self.all.get(*place));
         folders.filter(move |folder| !self.put_aside.lock().contains(&(key, folder.id())))
     }
 
-    /// Notes that a folder no longer holds a partition that was found in it.
+    /// Records that a log directory no longer holds a partition that was found in it.
     pub fn note_put_aside(&self, key: TopicPartition, folder: &Folder) {
         self.put_aside.lock().insert((key, folder.id()));
     }
 
-    /// The folder with a partition's files. Of several it is the one to which the partition is assigned.
+    /// The log directory with a partition's files. If there are several, the assigned one wins.
     ///
-    /// If the files are gone or their topic id is damaged, it is the folder that promises records. Only that folder notices the loss.
+    /// If the files are gone or their topic id is damaged, this is the log directory that expects the log to have
+    /// records. Only that one notices the loss.
     pub fn home(&self, log: &LogIdentity, assigned: DirectoryId) -> Option<&Arc<Folder>> {
         let is_unassigned = |folder: &&Arc<Folder>| folder.id() != assigned;
         let key = TopicPartition { topic: log.topic_id, partition: log.partition };
         let promising = self.all.iter().filter(|folder| folder.log_folder().expects_log(log));
-        // An unfinished move leaves a promise without files.
+        // After an unfinished move, a log directory may expect a log whose files it lacks.
         let lacks_files = |folder: &Folder| {
             let mut found = folder.log_folder().found().iter();
             !found.any(|one| one.partition == log.partition && one.topic == log.topic)
@@ -84,7 +86,8 @@ impl Folders {
             .or_else(|| self.all.get(*self.found_by_name.get(&log.topic)?.get(&log.partition)?))
     }
 
-    /// The folders beside its home in which an unfinished move has left a partition's files, or a promise of its records.
+    /// The log directories other than `home` that still have a partition's files, or still expect its log, after an
+    /// unfinished move.
     pub fn with_leftovers(
         &self,
         log: &LogIdentity,
@@ -98,10 +101,10 @@ impl Folders {
         })
     }
 
-    /// Counts what they hold now.
+    /// Counts the partitions in each log directory.
     pub fn held<'p>(&self, partitions: impl Iterator<Item = &'p Arc<Partition>>) -> Held {
         let mut held = Held(vec![0; self.all.len()]);
-        // With one folder nothing is chosen.
+        // With one log directory there is no choice to make.
         if self.all.len() > 1 {
             for partition in partitions {
                 held.add(self, &partition.folder());
@@ -110,8 +113,8 @@ impl Folders {
         held
     }
 
-    /// The folder for a partition without files: the one it was assigned to, else the one that holds the fewest and
-    /// has neither failed nor is cordoned.
+    /// The log directory for a partition without files: the assigned one, or else the one with the fewest partitions
+    /// that is neither failed nor cordoned.
     pub fn choose(
         &self,
         assigned: DirectoryId,
@@ -121,7 +124,7 @@ impl Folders {
         if let Some(folder) = self.all.iter().find(|folder| folder.id() == assigned) {
             return Some(folder);
         }
-        // If no folder is fit, the replica must lie somewhere all the same.
+        // Even if no log directory is suitable, the replica must be placed somewhere.
         let chosen = self.all.iter().zip(&held.0).min_by_key(|(folder, count)| {
             (folder.has_failed(), self.is_cordoned(folder, settings), **count)
         });
@@ -132,7 +135,7 @@ impl Folders {
         self.all.iter().position(|one| Arc::ptr_eq(one, folder))
     }
 
-    /// Whether a folder gets no new replicas (KIP-1066).
+    /// Whether a log directory gets no new replicas (KIP-1066).
     pub fn is_cordoned(&self, folder: &Arc<Folder>, settings: &BrokerConfig) -> bool {
         settings
             .cordoned_log_dirs
@@ -140,14 +143,14 @@ impl Folders {
             .any(|named| named == ALL_FOLDERS || self.is_name_of(named, folder))
     }
 
-    /// Whether a path names a folder: as it was configured, or in full.
+    /// Whether a path is a log directory's configured or full path.
     fn is_name_of(&self, named: &str, folder: &Arc<Folder>) -> bool {
         let named = Path::new(named);
         let configured = self.place_of(folder).and_then(|place| self.configured.get(place));
         folder.path() == named || configured.is_some_and(|configured| configured == named)
     }
 
-    /// The entries of a list of folders to cordon that name none of these.
+    /// The entries in a list of log directories to cordon that this broker does not have.
     pub fn unknown<'n>(&self, list: &'n str) -> Vec<&'n str> {
         let named = list.split(',').map(str::trim).filter(|named| !named.is_empty());
         let is_known = |named: &str| {
@@ -158,7 +161,7 @@ impl Folders {
 }
 
 impl Held {
-    /// One more lies in a folder.
+    /// Counts one more partition in a log directory.
     pub fn add(&mut self, folders: &Folders, folder: &Arc<Folder>) {
         let place = folders.place_of(folder);
         if let Some(count) = place.and_then(|place| self.0.get_mut(place)) {

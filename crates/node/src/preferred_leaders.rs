@@ -1,5 +1,5 @@
-//! Gives the leadership of partitions back to this broker, if it is the first of their replicas
-//! (`auto.leader.rebalance.enable`). Others have taken it while this broker was stopped.
+//! Returns leadership to this broker for partitions where it is the preferred replica (`auto.leader.rebalance.enable`).
+//! Other brokers took it over while this one was stopped.
 
 use crate::node::{Node, View};
 use crate::outbox::{Effect, Outbox};
@@ -7,10 +7,10 @@ use headwater_metadata::command::{Command, ElectLeaders, ElectionType};
 use headwater_types::Now;
 use parking_lot::Mutex;
 
-/// As in Apache Kafka. Clients look for each new leader, so not all partitions change theirs at once.
+/// As in Apache Kafka. Clients must discover each new leader, so not all partitions change leaders at once.
 const ELECTIONS_MAX: usize = 1_000;
 
-/// When leadership was last looked at, on the monotonic clock. The first look is an interval after the start.
+/// When leadership was last checked, on the monotonic clock. The first check is one interval after startup.
 #[derive(Default)]
 pub(crate) struct LeadershipReviews(Mutex<Option<u64>>);
 
@@ -26,7 +26,7 @@ impl LeadershipReviews {
 }
 
 impl Node {
-    /// Asks the controller for the partitions that this broker should lead and could.
+    /// Requests preferred leader elections for the partitions that this broker should and can lead.
     pub(crate) fn review_leadership(&self, view: &View, now: Now, out: &mut Outbox) {
         let (settings, me) = (&view.settings, self.me());
         if !settings.auto_leader_rebalance_enable

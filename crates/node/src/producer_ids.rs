@@ -14,7 +14,7 @@ pub(crate) struct ProducerIds {
 struct State {
     block: Range<i64>,
     waiting: Vec<Ticket>,
-    /// The request that has asked for the next block, unless it has gone.
+    /// The request that has asked for the next block, if it is still waiting.
     asker: Option<Ticket>,
     /// Whether a coordinator has found the block used up.
     is_missed: bool,
@@ -23,16 +23,16 @@ struct State {
 /// The outcome of a request for an id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Drawn {
-    /// An id that nobody else has or will have.
+    /// An id that no other producer has or will have.
     Id(ProducerId),
     /// The block is used up, and the caller is the one to ask the controller for another.
     AskForBlock,
-    /// The block is used up, and another has been asked for; the ticket is woken when it is there.
+    /// The block is used up, and another was requested. The ticket is woken when it arrives.
     Wait,
 }
 
 impl ProducerIds {
-    /// Draws the next id.
+    /// Allocates the next id.
     pub fn draw(&self, ticket: impl FnOnce() -> Option<Ticket>) -> Drawn {
         let mut state = self.state.lock();
         if let Some(id) = state.block.next() {
@@ -47,7 +47,7 @@ impl ProducerIds {
         Drawn::AskForBlock
     }
 
-    /// Draws the next id for a coordinator, unless the block is used up.
+    /// Allocates the next id for a coordinator, unless the block is used up.
     pub fn draw_from_stock(&self) -> Option<ProducerId> {
         let mut state = self.state.lock();
         let id = state.block.next();
@@ -55,12 +55,12 @@ impl ProducerIds {
         id.map(ProducerId)
     }
 
-    /// Whether a coordinator has refused a request for lack of an id, and no block has come since.
+    /// Whether a coordinator has rejected a request for lack of an id, and no block has arrived since.
     pub fn is_missed(&self) -> bool {
         self.state.lock().is_missed
     }
 
-    /// A block has been set aside. Returns the requests that may try again.
+    /// Stores a new block from the controller. Returns the requests that may retry.
     pub fn refill(&self, block: Range<i64>) -> Vec<Ticket> {
         let mut state = self.state.lock();
         if state.block.is_empty() {
@@ -79,8 +79,8 @@ impl ProducerIds {
         }
     }
 
-    /// A request does not wait any more. If it has asked for a block, the answer will find nobody.
-    /// So the next request asks again.
+    /// Removes a request that no longer waits. If it requested a block, the reply will be dropped, so the next request
+    /// asks again.
     pub fn stop_waiting(&self, ticket: Ticket) {
         let mut state = self.state.lock();
         state.waiting.retain(|waiting| *waiting != ticket);
@@ -89,7 +89,7 @@ impl ProducerIds {
         }
     }
 
-    /// The controller could not help. Returns the requests that wait.
+    /// Handles a failed request for a block. Returns the waiting requests.
     pub fn failed(&self) -> Vec<Ticket> {
         let mut state = self.state.lock();
         state.asker = None;

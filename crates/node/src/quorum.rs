@@ -1,4 +1,4 @@
-//! What the node tells of the metadata quorum; the shell knows it from the controller.
+//! The status of the metadata quorum that the node reports. The shell gets it from the controller.
 
 use headwater_metadata::image::Endpoint;
 use headwater_types::{BrokerId, DirectoryId};
@@ -8,7 +8,7 @@ use headwater_types::{BrokerId, DirectoryId};
 pub struct QuorumReplica {
     /// Its node id.
     pub node: BrokerId,
-    /// Its metadata folder.
+    /// The id of its metadata directory.
     pub directory: DirectoryId,
     /// End of its metadata log.
     pub log_end: i64,
@@ -18,7 +18,7 @@ pub struct QuorumReplica {
     pub last_caught_up_ms: i64,
 }
 
-/// How the quorum stands.
+/// The status of the quorum.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct QuorumStatus {
     /// The leader, if one is known.
@@ -27,18 +27,18 @@ pub struct QuorumStatus {
     pub epoch: i32,
     /// Everything before it is committed.
     pub high_watermark: i64,
-    /// Who votes.
+    /// The voting members.
     pub voters: Vec<QuorumReplica>,
-    /// Who only follows.
+    /// The members that replicate without voting.
     pub observers: Vec<QuorumReplica>,
     /// Where the voters' controllers can be reached, as far as known. A quorum of one opens no port
     /// and names none.
     pub endpoints: Vec<(BrokerId, Vec<Endpoint>)>,
 }
 
-/// Where the quorum's state is read from.
+/// Provides the quorum's status.
 pub trait QuorumSource: Send + Sync {
-    /// How the quorum stands now.
+    /// The quorum's current status.
     fn status(&self) -> QuorumStatus;
 
     /// Whether the quorum has committed metadata that this node cannot apply, because its disk is full or hangs.

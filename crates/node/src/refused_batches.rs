@@ -1,11 +1,11 @@
-//! The producers whose batch this broker has just refused for a reason that passes, such as a change of the leader.
+//! The producers whose batch this broker has just rejected for a transient reason, such as a leader change.
 //!
-//! If the reason passes while further batches are on their way, those get the error of the refused batch. Apache Kafka
-//! does not do that, and has two faults therefore:
+//! If the problem clears while further batches are in flight, those get the error of the rejected batch. Apache Kafka
+//! does not do that, which causes two problems:
 //!
 //! - It answers OUT_OF_ORDER_SEQUENCE_NUMBER. librdkafka then raises its epoch and sends the unanswered batches of all
 //!   partitions as new ones, so records are stored twice.
-//! - If the refused batch was the producer's first, it appends the second, because an unknown producer may begin with
+//! - If the rejected batch was the producer's first, it appends the second, because an unknown producer may begin with
 //!   any sequence.
 //!
 //! A log has a rule of its own for a full disk, because it is used without a node too.
@@ -16,20 +16,21 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// How many batches may follow a refused one: an idempotent producer has five in flight. Then a gap is a real one.
+/// How many batches may follow a rejected one: an idempotent producer has five in flight. After that, a sequence gap is
+/// real.
 const FOLLOWERS_MAX: u8 = 4;
 
-/// How long a refusal explains a gap, in ms. A request may wait 15 s for a log to be opened.
+/// How long a rejection explains a sequence gap, in ms. A request may wait 15 s for a log to be opened.
 const KEPT_MS: u64 = 20_000;
 
-/// Refusals that are remembered at once. Further ones explain no gap.
+/// The maximum number of remembered rejections. Further ones do not explain a sequence gap.
 const REFUSALS_MAX: usize = 100_000;
 
-/// The last refusal of each producer and partition.
+/// The last rejection for each producer and partition.
 #[derive(Default)]
 pub(crate) struct RefusedBatches {
     refusals: Mutex<BTreeMap<(TopicPartition, ProducerId), Refusal>>,
-    /// Whether any is that of a first batch. Otherwise only a produce that fails takes the lock.
+    /// Whether any rejection was of a producer's first batch. If not, only a failing produce takes the lock.
     has_first: AtomicBool,
 }
 
@@ -37,13 +38,13 @@ struct Refusal {
     error: ErrorCode,
     at_ms: u64,
     followers_left: u8,
-    /// The lowest sequence of the refused batches that may be their producer's first in the log: those with sequence 0, and
-    /// those of transactions, because a failed verification refuses them while the log takes others.
+    /// The lowest sequence of the rejected batches that may be their producer's first in the log: those with sequence
+    /// 0, and transactional ones, because a failed verification rejects them while the log accepts others.
     first_sequence: Option<i32>,
 }
 
 impl RefusedBatches {
-    /// Whether a batch follows a refused first batch of its producer.
+    /// Whether a batch follows a rejected first batch of its producer.
     pub fn follows_first(&self, partition: TopicPartition, batch: &BatchHeader) -> bool {
         let is_first = |one: &Refusal| {
             one.first_sequence.is_some_and(|first| first < batch.base_sequence)
@@ -54,7 +55,7 @@ impl RefusedBatches {
             && self.refusals.lock().get(&(partition, batch.producer_id)).is_some_and(is_first)
     }
 
-    /// A batch is refused. Returns the error for the answer.
+    /// Records that a batch is rejected. Returns the error for the response.
     pub fn refuse(
         &self,
         partition: TopicPartition,
@@ -86,7 +87,7 @@ impl RefusedBatches {
         error
     }
 
-    /// Forgets the old refusals.
+    /// Expires old rejections.
     pub fn tick(&self, now: Now) {
         let refusals = &mut *self.refusals.lock();
         refusals.retain(|_, one| now.monotonic_ms.saturating_sub(one.at_ms) < KEPT_MS);

@@ -1,4 +1,4 @@
-//! The border between the node and the shell's tiered storage. `partition/tiering.rs` has a partition's part.
+//! The interface between the node and the shell's tiered storage. `partition/tiering.rs` has a partition's part.
 
 use crate::node::{Node, View};
 use bytes::Bytes;
@@ -9,12 +9,12 @@ use headwater_types::{EndOffset, LeaderEpoch, Offset, Ticket, TopicPartition};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-/// The answer of the remote tier.
+/// The result of a call to the remote tier.
 #[derive(Debug)]
 pub enum RemoteLookup<T> {
     /// The result.
     Ready(T),
-    /// The work is under way or queued. A ticket is woken when it has ended, or when it is worth asking again.
+    /// The work is running or queued. The ticket is woken when it has ended, or when a retry may succeed.
     Pending,
     /// The work has failed. A later call tries again.
     Failed(Error),
@@ -33,9 +33,9 @@ pub struct RemoteRead {
 
 /// The shell's tiered storage. No method may block or lock a partition, because the node calls them under a partition's lock.
 pub trait RemoteTier: Send + Sync {
-    /// Reads from one chunk, below its segment's end and `upper`. It passes over chunks and segments without records, and fails at
-    /// a gap. Without bytes, `next` is `from` if nothing fits, and else the least of `upper` and the manifest's end. With a
-    /// `bytes_max` of 0 and without `at_least_one` it only makes the chunk ready.
+    /// Reads from one chunk, below its segment's end and `upper`. It skips chunks and segments without records, and
+    /// fails at a gap. If no bytes are returned, `next` is `from` if nothing fits, and otherwise the lower of `upper`
+    /// and the manifest's end. With a `bytes_max` of 0 and without `at_least_one` it only loads the chunk.
     fn read(
         &self,
         manifest: &Arc<Manifest>,
@@ -55,8 +55,8 @@ pub trait RemoteTier: Send + Sync {
         ticket: Option<Ticket>,
     ) -> RemoteLookup<Option<(Offset, i64, LeaderEpoch)>>;
 
-    /// The start of a new replica, at or after `leaders_start`, and the producer snapshot there. The follower asks again with
-    /// each answer of its leader, and gets the result once.
+    /// The start of a new replica, at or after `leaders_start`, and the producer snapshot there. The follower retries
+    /// after each fetch response, and gets the result once.
     fn replica_start(
         &self,
         place: &Place,
@@ -66,7 +66,7 @@ pub trait RemoteTier: Send + Sync {
     /// Runs this partition's uploader soon: it leads now, its log has opened, or its wanted start or config has changed.
     fn attend(&self, partition: TopicPartition);
 
-    /// The node's view has a new image, and this one or the last has tiered topics or deletions.
+    /// Called for a new image, if it or the previous one has tiered topics or pending tier deletions.
     fn image_changed(&self);
 
     /// The store's problem, if the last check has found one that only the operator can fix.
@@ -78,7 +78,7 @@ pub trait RemoteTier: Send + Sync {
     fn request(&self, request: TierRequest, ticket: Ticket);
 }
 
-/// The node shares it with its partitions, which may be older than the remote tier.
+/// Holds the remote tier. The node shares it with its partitions, which may be created before the tier is set.
 pub(crate) struct TierSlot {
     remote: OnceLock<Arc<dyn RemoteTier>>,
     /// `remote.log.manager.task.interval.ms`.
@@ -120,7 +120,7 @@ impl Node {
         self.tier.remote()
     }
 
-    /// The view has a new image.
+    /// Applies a new metadata image.
     pub(crate) fn follow_tiers(&self, old: &Image, view: &View) {
         self.tier.has_caught_up.store(view.has_caught_up, Ordering::Release);
         let has_tiers = |image: &Image| {

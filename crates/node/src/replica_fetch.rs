@@ -1,20 +1,20 @@
-//! The fields by which a replica of a partition names itself in a Fetch request.
+//! The fields by which a follower identifies itself in a Fetch request.
 //!
-//! A follower fetches with Kafka's own request. Some tagged fields of Headwater's go with it, which no schema of
-//! Kafka has (KIP-482):
+//! A follower fetches with Kafka's own request, and adds tagged fields (KIP-482) that only Headwater knows:
 //!
-//! * The request carries the incarnation id of the broker's registration. The controller and the brokers know
-//!   it, and no client is told. So a client that claims to be a replica is found out.
+//! * The request carries the incarnation id of the broker's registration. Only the controller and the brokers know it,
+//!   so a client cannot pose as a replica.
 //! * The request carries its number. A follower sends fetches over two connections, and the leader must know
 //!   which of them is the newer one.
 //! * Each partition carries how far the follower's log is on stable storage. Kafka has no such field, because
 //!   its replicas count what they have in the page cache.
 //! * A partition says if the follower's log is damaged, so that the leader sends no consumer there.
-//! * A partition says if the follower works with `durability=fsync`. If only the leader does, the answer says so. Both may
-//!   learn of a change at different times, and the higher durability counts.
+//! * A partition says if the follower works with `durability=fsync`. If only the leader does, the response says so.
+//!   They may learn of a change at different times, and the higher durability applies.
 //! * A partition says if the follower's disk is full, so that producers do not wait for it.
-//! * A partition says if the follower refuses a cut because the leader lacks committed records. The leader then hands over.
-//! * Each partition of the answer carries which tombstones compaction may have removed.
+//! * A partition says if the follower refuses to truncate because the leader lacks committed records. The leader then
+//!   hands over.
+//! * Each partition of the response says which tombstones compaction may have removed.
 
 use bytes::Bytes;
 use headwater_metadata::image::Image;
@@ -33,23 +33,23 @@ const NUMBER_TAG: u32 = 10_001;
 const DURABLE_END_TAG: u32 = 10_000;
 /// Tag that marks a partition as damaged: no bytes.
 const DAMAGED_TAG: u32 = 10_001;
-/// Tag of a partition whose records count only when they are synced, in a request or in an answer: no bytes.
+/// Tag of a partition whose records count only when they are synced, in a request or a response: no bytes.
 const SYNC_TAG: u32 = 10_002;
 /// Tag of a partition whose disk is full: no bytes.
 const FULL_TAG: u32 = 10_003;
-/// Tag of a partition whose follower refuses the cut that the leader asks for: no bytes.
+/// Tag of a partition whose follower refuses the truncation that the leader requires: no bytes.
 const REFUSES_CUT_TAG: u32 = 10_004;
-/// Tag of the removed markers in a partition of an answer: their end and their count, each an int64, big endian.
+/// Tag of the removed markers in a partition of a response: their end and their count, each an int64, big endian.
 const REMOVED_MARKERS_TAG: u32 = 10_000;
 
-/// One run of a broker, as the controller has registered it.
+/// One incarnation of a broker, as the controller has registered it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaIdentity {
     /// The broker.
     pub broker: BrokerId,
     /// The epoch of its registration.
     pub epoch: i64,
-    /// The id that its process drew at its start.
+    /// The random id that its process chose at startup.
     pub incarnation: Uuid,
 }
 
@@ -74,7 +74,7 @@ impl ReplicaIdentity {
         })
     }
 
-    /// Whether the cluster has registered this very run of the broker, and no later one.
+    /// Whether this incarnation of the broker is the currently registered one.
     pub fn is_registered(&self, image: &Image) -> bool {
         image.broker(self.broker).is_some_and(|broker| {
             broker.epoch == self.epoch
@@ -84,13 +84,13 @@ impl ReplicaIdentity {
     }
 }
 
-/// Tells the leader the place of a fetch among all of this run of the broker.
+/// Sets a fetch's sequence number within this incarnation of the broker.
 pub fn set_number(request: &mut FetchRequest, number: u64) {
     let number = Bytes::copy_from_slice(&number.to_be_bytes());
     request.unknown_tagged_fields.insert(NUMBER_TAG, number);
 }
 
-/// The place of a fetch among all of its sender. Without the field, each fetch counts as the newest.
+/// A fetch's sequence number. Without the field, each fetch counts as the newest.
 pub fn number(request: &FetchRequest) -> u64 {
     let number = request.unknown_tagged_fields.get(NUMBER_TAG);
     let number = number.and_then(|number| number.as_ref().try_into().ok());

@@ -1,10 +1,11 @@
-//! The fetch sessions of followers. A fetch costs as much as it has news, however many partitions the follower has.
+//! The fetch sessions of followers. A fetch's cost depends on the number of changed partitions, not on how many the
+//! follower has.
 //!
-//! A follower names a partition once. The partition keeps that position, and queues itself in the session when it has
-//! news. An answer takes partitions from the front of the queue, so all have their turn.
+//! A follower sends its position in a partition once. The partition stores it, and queues itself in the session when it
+//! has an update. A response takes partitions from the front of the queue, so none starves.
 //!
-//! One rule differs from the sessions of consumers (KIP-227): **a partition leaves the session when an answer mentions
-//! it.** The follower names it again when it wants more. So a follower that rests after an error gets nothing
+//! One rule differs from the sessions of consumers (KIP-227): **a partition leaves the session when a response includes
+//! it.** The follower adds it again when it wants more. So a follower that backs off after an error gets nothing
 //! meanwhile, and does not count as alive in that partition.
 
 use crate::fetch_session::{FINAL_EPOCH, INITIAL_EPOCH, NO_SESSION, next_epoch};
@@ -16,12 +17,12 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// How soon a follower has to learn something.
+/// How soon a follower needs an update.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Urgency {
-    /// With the next answer.
+    /// With the next response.
     Later,
-    /// The fetch that waits is answered for it.
+    /// At once: the update completes the waiting fetch.
     Now,
 }
 
@@ -55,7 +56,7 @@ impl ReplicaSession {
         self.heard_ms.load(Ordering::Relaxed)
     }
 
-    /// A partition has news. It is `None` if it is in the queue already.
+    /// Queues a partition that has an update. `partition` is `None` if it is queued already.
     pub fn notify(&self, partition: Option<TopicPartition>, urgency: Urgency, out: &mut Outbox) {
         let news = &mut *self.news.lock();
         news.partitions.extend(partition);
@@ -65,19 +66,19 @@ impl ReplicaSession {
         }
     }
 
-    /// Has urgent news wake `ticket`. Returns false if there is such news already.
+    /// Registers `ticket` to be woken by an urgent update. Returns false if there already is one.
     pub fn park(&self, ticket: Ticket) -> bool {
         let news = &mut *self.news.lock();
         news.parked = (!news.is_urgent).then_some(ticket);
         !news.is_urgent
     }
 
-    /// Takes the queue for an answer.
+    /// Takes the queued partitions for a response.
     pub fn take_news(&self) -> VecDeque<TopicPartition> {
         std::mem::take(&mut *self.news.lock()).partitions
     }
 
-    /// Returns partitions that the answer has left out to the front of the queue.
+    /// Puts partitions that the response left out back at the front of the queue.
     pub fn put_back(&self, mut partitions: VecDeque<TopicPartition>, urgency: Urgency) {
         let news = &mut *self.news.lock();
         news.is_urgent |= urgency == Urgency::Now && !partitions.is_empty();
@@ -109,7 +110,7 @@ impl ReplicaSessions {
         let known = sessions.get_mut(&run.replica);
         if epoch == INITIAL_EPOCH {
             let age = |run: FollowerRun| (run.broker_epoch, run.fetch_number);
-            // A fetch that the follower has given up may arrive behind the one that replaces it.
+            // A fetch that the follower has abandoned may arrive after the one that replaces it.
             if known.as_ref().is_some_and(|(known, _)| age(known.run) > age(run)) {
                 return Err(ErrorCode::InvalidFetchSessionEpoch);
             }

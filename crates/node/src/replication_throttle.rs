@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 pub(crate) struct ReplicationThrottle(Mutex<Throttle>);
 
 impl ReplicationThrottle {
-    /// Bytes that may be copied now at a rate in bytes a second. `None` if there is no limit.
+    /// The bytes that may be copied now. `rate` is in bytes per second. `None` if there is no limit.
     pub fn allowance(&self, rate: Option<u64>, now: Now) -> Option<usize> {
         let rate = rate?;
         let mut throttle = self.0.lock();
@@ -20,7 +20,7 @@ impl ReplicationThrottle {
         Some(usize::try_from(throttle.left_bytes().unwrap_or(0)).unwrap_or(usize::MAX))
     }
 
-    /// So many bytes were copied. A batch is copied whole, so they may exceed the allowance.
+    /// Charges copied bytes. A batch is copied whole, so they may exceed the allowance.
     pub fn take(&self, bytes: usize) {
         self.0.lock().take(bytes as u64);
     }

@@ -1,10 +1,10 @@
-//! An encoded answer: segments in memory with pieces of files between them.
+//! An encoded response: segments in memory with file ranges between them.
 
 use bytes::Bytes;
 use headwater_log::FileSlice;
 use headwater_protocol::wire::Segment;
 
-/// One piece of an answer, in the order the pieces go to the socket.
+/// One part of a response. The parts go to the socket in order.
 #[derive(Debug)]
 pub enum ReplyPart {
     /// Bytes in memory.
@@ -13,20 +13,20 @@ pub enum ReplyPart {
     File(FileSlice),
 }
 
-/// An answer ready for the socket, length prefix included.
+/// A response that is ready for the socket, length prefix included.
 #[derive(Debug, Default)]
 pub struct Reply {
     parts: Vec<ReplyPart>,
 }
 
 impl Reply {
-    /// An answer that was encoded outside of the node, without pieces of files.
+    /// A response that was encoded outside of the node, without file ranges.
     pub fn in_memory(segments: Vec<Segment>) -> Self {
         Self::assemble(segments, Vec::new())
     }
 
-    /// Puts the file ranges in the places that the encoder left for them. A place whose range is
-    /// missing is left out, which the caller has made impossible.
+    /// Replaces the encoder's placeholders with the file ranges. A placeholder without a range is skipped, but the
+    /// caller rules that out.
     pub(crate) fn assemble(segments: Vec<Segment>, files: Vec<FileSlice>) -> Self {
         let mut files: Vec<Option<FileSlice>> = files.into_iter().map(Some).collect();
         let parts = segments

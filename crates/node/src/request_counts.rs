@@ -1,4 +1,4 @@
-//! What is counted of requests: how many came in each version, and which error codes their answers had.
+//! Request counters: the requests of each version, and the error codes in their responses.
 
 use crate::api;
 use headwater_protocol::ApiKey;
@@ -11,7 +11,7 @@ pub(crate) struct RequestCounts(Vec<OfApi>);
 struct OfApi {
     /// By version.
     versions: Vec<AtomicU64>,
-    /// By place in [`ErrorCode::ALL`].
+    /// By index in [`ErrorCode::ALL`].
     errors: Vec<AtomicU64>,
 }
 
@@ -27,8 +27,7 @@ impl Default for RequestCounts {
 }
 
 impl RequestCounts {
-    /// A request was taken up. Any version of ApiVersions is answered: those above the last one that is
-    /// known are counted as that.
+    /// Counts a request. Any version of ApiVersions is answered, and unknown versions count as the highest known one.
     pub fn took(&self, row: usize, version: i16) {
         let Some(api) = self.0.get(row) else { return };
         let last = api.versions.len().saturating_sub(1);
@@ -38,7 +37,7 @@ impl RequestCounts {
         }
     }
 
-    /// An answer was written that has these error codes, each so often.
+    /// Counts the error codes of a response, given as pairs of code and count.
     pub fn answered(&self, key: ApiKey, codes: impl Iterator<Item = (i16, u32)>) {
         let row = api::TABLE.binary_search_by_key(&key.code(), |api| api.key.code());
         let Some(api) = row.ok().and_then(|row| self.0.get(row)) else { return };
@@ -50,7 +49,7 @@ impl RequestCounts {
         }
     }
 
-    /// The API's name, the version, and how many requests came in it; without those that never came.
+    /// The API's name, the version and the number of requests. Zero counts are omitted.
     pub fn by_version(&self) -> impl Iterator<Item = (&'static str, usize, u64)> {
         api::TABLE.iter().zip(&self.0).flat_map(|(api, counts)| {
             let versions = counts.versions.iter().enumerate();
@@ -60,7 +59,7 @@ impl RequestCounts {
         })
     }
 
-    /// The API's name, the error's name, and how often answers had it; without those that never had it.
+    /// The API's name, the error's name and its count in responses. Zero counts are omitted.
     pub fn by_error(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
         api::TABLE.iter().zip(&self.0).flat_map(|(api, counts)| {
             let errors = ErrorCode::ALL.iter().zip(&counts.errors);

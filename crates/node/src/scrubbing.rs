@@ -1,8 +1,7 @@
 //! Cold data is read again and checked, a little at a time: `log.scrub.bytes.per.second`.
 //!
-//! One job at a time goes from partition to partition, in the order of their keys, and takes a
-//! partition's lock for one small piece after the other. A log that was not opened yet is passed
-//! over until the next round; retention opens those that have files.
+//! One job at a time visits the partitions in key order, and takes a partition's lock for one small chunk at a time. A
+//! log that is not open yet is skipped until the next round; retention opens those that have files.
 
 use crate::node::View;
 use crate::outbox::{Effect, Outbox, Pool};
@@ -14,15 +13,14 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Read under one taking of a partition's lock.
+/// The bytes to read each time a partition's lock is taken.
 const PIECE_BYTES: u64 = 128 * 1024;
 /// Partitions that one job visits: most have nothing to scrub.
 const VISITED_MAX: usize = 500;
-/// A round does not begin sooner after the beginning of the one before, so that a broker with
-/// little data has rest.
+/// The minimum time between the starts of two rounds, so that a broker with little data does not scrub constantly.
 const ROUND_MS_MIN: u64 = 3_600_000;
 
-/// Where scrubbing stands.
+/// The progress of scrubbing.
 #[derive(Debug, Default)]
 pub(crate) struct Scrubber {
     place: Mutex<Place>,
@@ -31,12 +29,12 @@ pub(crate) struct Scrubber {
 
 #[derive(Debug, Default)]
 struct Place {
-    /// A job is under way.
+    /// Whether a job is running.
     running: bool,
     /// Bytes that may be read, as of a time on the monotonic clock.
     allowance_bytes: u64,
     as_of_ms: Option<u64>,
-    /// The partition under scrutiny, and where in it; before the first one of a round: `None`.
+    /// The current partition and the position in it. `None` before the first partition of a round.
     at: Option<(TopicPartition, Option<ScrubCursor>)>,
     round_began_ms: Option<u64>,
 }
@@ -47,7 +45,7 @@ impl Scrubber {
         self.scrubbed_bytes.load(Ordering::Relaxed)
     }
 
-    /// Time has passed.
+    /// Starts a job if one is due.
     pub fn tick(self: &Arc<Self>, view: &Arc<View>, now: Now, out: &mut Outbox) {
         let mut place = self.place.lock();
         let rate = view.settings.log_scrub_bytes_per_second;
@@ -61,7 +59,7 @@ impl Scrubber {
     }
 
     fn run(&self, view: &View) {
-        // Also where a bug ends it early: the next job goes on.
+        // The guard lets the next job run even after a panic.
         let _ended = EndsRun(self);
         let allowance_bytes = self.place.lock().allowance_bytes;
         let mut left_bytes = allowance_bytes;
@@ -75,7 +73,7 @@ impl Scrubber {
         place.allowance_bytes = place.allowance_bytes.saturating_sub(used_bytes);
     }
 
-    /// Scrubs on in one partition. False at the end of a round.
+    /// Continues scrubbing one partition. Returns false at the end of a round.
     fn visit(&self, view: &View, left_bytes: &mut u64) -> bool {
         let at = self.place.lock().at;
         let Some((key, partition, mut cursor)) = next_of(view, at) else {
@@ -83,7 +81,7 @@ impl Scrubber {
             return false;
         };
         while *left_bytes > 0 {
-            // What cannot be read is met by whoever reads it; here it is passed over.
+            // Skip an unreadable log. Its next reader gets the error.
             let Some(step) = partition.scrub(cursor, PIECE_BYTES.min(*left_bytes)) else {
                 self.place.lock().at = Some((key, None));
                 return true;
@@ -100,7 +98,7 @@ impl Scrubber {
     }
 }
 
-/// The partition where scrubbing goes on, and where in it.
+/// The partition and position at which scrubbing continues.
 fn next_of(
     view: &View,
     at: Option<(TopicPartition, Option<ScrubCursor>)>,
@@ -120,7 +118,7 @@ impl Place {
     fn is_due(&mut self, rate: u64, now_ms: u64) -> bool {
         let passed_ms = self.as_of_ms.map_or(0, |as_of| now_ms.saturating_sub(as_of));
         self.as_of_ms = Some(now_ms);
-        // What was not used within a second is not made up for.
+        // The allowance is capped at one second's worth of bytes.
         let gained = rate.saturating_mul(passed_ms) / 1000;
         self.allowance_bytes = self.allowance_bytes.saturating_add(gained).min(rate);
         if self.running || self.allowance_bytes == 0 {

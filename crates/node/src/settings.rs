@@ -1,4 +1,4 @@
-//! From the table of configs to what the parts of the node run by.
+//! Converts the table of configs into the settings of the node's components.
 
 use headwater_log::{
     CompressionChoice, LogConfig, RecordValidation as LogValidation,
@@ -32,7 +32,7 @@ pub(crate) fn layers<'a>(server: &'a ServerConfig, image: &'a Image, me: BrokerI
     }
 }
 
-/// What is in force for a topic.
+/// A topic's effective configuration.
 pub(crate) fn topic_config(
     server: &ServerConfig,
     image: &Image,
@@ -54,7 +54,7 @@ pub(crate) fn topic_config(
 /// The default of this config depends on the number of replicas.
 const MIN_IN_SYNC: &str = "min.insync.replicas";
 
-/// Every config of a topic with so many replicas, as clients are told.
+/// Every config of a topic with the given replica count, as reported to clients.
 pub(crate) fn described_topic(
     layers: Layers<'_>,
     configs: &Configs,
@@ -71,7 +71,7 @@ pub(crate) fn described_topic(
     described
 }
 
-/// The bounds that the shell keeps on the network's side.
+/// The network limits that the shell enforces.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NetworkSettings {
     /// `socket.request.max.bytes`: the largest frame.
@@ -84,7 +84,7 @@ pub struct NetworkSettings {
     pub connections_per_ip_max: usize,
     /// `max.connections.per.ip.overrides`: address to count, without hosts that are given by name.
     pub connections_per_ip_overrides: BTreeMap<IpAddr, usize>,
-    /// `max.connection.creation.rate`, a second.
+    /// `max.connection.creation.rate`, per second.
     pub connection_creation_rate: usize,
     /// `socket.send.buffer.bytes`, where it was set.
     pub send_buffer_bytes: Option<usize>,
@@ -178,7 +178,7 @@ pub(crate) fn log_config(config: &TopicConfig, producer_id_expiration_ms: i64) -
     }
 }
 
-/// What waits to be compacted must not wait in the last segment for longer than it may at all.
+/// A compacted topic rolls within `max.compaction.lag.ms`, because records in the active segment cannot be compacted.
 fn segment_ms(config: &TopicConfig) -> i64 {
     match config.cleanup_policy.compact {
         true => config.segment_ms.min(config.max_compaction_lag_ms),

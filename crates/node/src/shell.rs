@@ -11,26 +11,26 @@ use headwater_metadata::command::{AlterPartition, Command, CommandError, Command
 use headwater_types::{BrokerId, Now, Ticket};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
-/// The world around a node.
+/// The environment that carries out a node's effects.
 pub trait Shell {
     /// Resumes a request, perhaps of another worker.
     fn wake(&mut self, ticket: Ticket, wake: Wake);
 
-    /// Hands a command to the active controller. Once the node's metadata includes the decision, the shell gives the
-    /// answer to [`Node::decided`].
+    /// Sends a command to the active controller. Once the node's metadata includes the decision, the shell passes the
+    /// reply to [`Node::decided`].
     fn submit(&mut self, command: Command, asker: Option<Asker>);
 
     /// Runs a task on an I/O thread and delivers its outbox, also after a panic. Without a pool it is a short job.
     fn run(&mut self, pool: Option<Pool>, task: Task);
 
-    /// Calls [`Node::run_due`] at a time of the monotonic clock. If that has passed or is not given, it calls at once. An
-    /// earlier call does not stand for this one.
+    /// Calls [`Node::run_due`] at a time on the monotonic clock. `None` or a past time means at once. An earlier call
+    /// does not replace this one.
     fn schedule(&mut self, due: Due, at_ms: Option<u64>);
 
-    /// Sends a request to another broker, and gives the answer to [`Node::answered`].
+    /// Sends a request to another broker, and passes the response to [`Node::answered`].
     fn ask(&mut self, ask: Box<Ask>);
 
-    /// The same for share groups. The shell always calls [`Node::share_answered`], also after a timeout.
+    /// Like `ask`, for share groups. The shell always calls [`Node::share_answered`], also after a timeout.
     #[doc(hidden)]
     fn ask_share(&mut self, ask: Box<ShareAsk>) {
         drop(ask);
@@ -47,18 +47,18 @@ pub enum Due {
     Replication(BrokerId),
     /// The coordinator of a partition of `__transaction_state` has work.
     Transactions(i32),
-    /// Markers of transactions can go on.
+    /// Pending transaction markers can make progress.
     Markers,
-    /// There are questions for the schema registry. Only the broker's shell has one.
+    /// Schema registry lookups are queued. Only the real broker's shell has a registry.
     #[doc(hidden)]
     SchemaLookups,
-    /// Share partitions that are led here have work.
+    /// Share partitions that this broker leads have work.
     #[doc(hidden)]
     Shares,
     /// The coordinator of a partition of `__share_group_state` has work.
     #[doc(hidden)]
     ShareStates(i32),
-    /// Requests to share coordinators or other brokers can go on.
+    /// Requests to share coordinators or other brokers can make progress.
     #[doc(hidden)]
     SharePersister,
 }

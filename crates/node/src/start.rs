@@ -1,6 +1,5 @@
-//! What a broker does at start, in order: it checks and opens its folders, tells the controller by
-//! which rules to decide, compares its folders with the metadata, and registers. Shells join these
-//! steps.
+//! A broker's startup steps, in order: it checks and opens its log directories, gives the controller its rules,
+//! compares its log directories with the metadata, and registers. Shells chain these steps.
 
 use crate::features;
 use crate::folder::Folder;
@@ -18,31 +17,31 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Why the log folders cannot be used.
+/// Why the log directories cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenFoldersError {
-    /// One of them cannot.
+    /// One log directory is unusable.
     #[error(transparent)]
     Folder(#[from] FolderError),
     /// They belong to different clusters.
     #[error("the log directories belong to different clusters: {first} and {second}")]
     MixedClusters {
-        /// One.
+        /// The first cluster id.
         first: String,
-        /// Another.
+        /// The conflicting cluster id.
         second: String,
     },
 }
 
-/// The log folders, and the cluster that they name, if one does.
+/// The opened log directories, and their cluster id if they have one.
 pub struct OpenedFolders {
-    /// In the order of the configuration; their completions carry their place in it.
+    /// In the configured order. Each one's completions carry its index.
     pub folders: Vec<Arc<Folder>>,
     /// The cluster's id.
     pub cluster_id: Option<String>,
 }
 
-/// Checks that the log folders are this broker's to use, before it changes anything in them.
+/// Checks that this broker may use the log directories, before it changes anything in them.
 ///
 /// # Errors
 /// Apache Kafka wrote one of them, the metadata of their partitions is not there, or one is new and
@@ -72,7 +71,7 @@ fn counted_partitions(count: usize) -> String {
     format!("{count} partition{}", if count == 1 { "" } else { "s" })
 }
 
-/// A folder as one word of a command that the user can run from anywhere.
+/// A directory as an absolute, quoted shell argument, for a command that the user can run from anywhere.
 fn shell_word(folder: &Path) -> String {
     let folder = std::path::absolute(folder).unwrap_or_else(|_| folder.to_owned());
     let text = folder.display().to_string();
@@ -80,15 +79,15 @@ fn shell_word(folder: &Path) -> String {
     if is_plain { text } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
-/// Why a start must not use a log folder.
+/// Why the broker must not start with a log directory.
 fn unusable(
     server: &ServerConfig,
     folder: &FolderSurvey,
     metadata: &FolderSurvey,
 ) -> Option<String> {
     let has_metadata = metadata.metadata == MetadataLog::Headwater;
-    // A broker notes the cluster once the metadata is durable. Apache Kafka's tools write a cluster id into
-    // new folders, too, but none of our files.
+    // A broker writes the cluster id once the metadata is durable. Apache Kafka's tools also write a cluster id into
+    // new directories, but none of our files.
     let was_in_cluster = folder.cluster_id.is_some() && folder.has_own_files;
     let is_orphaned = (folder.partitions > 0 || was_in_cluster) && !has_metadata;
     if folder.metadata == MetadataLog::Kafka || is_orphaned && !folder.has_own_files {
@@ -120,20 +119,21 @@ fn unusable(
     None
 }
 
-/// Checks that every log folder is there in which the metadata has records that no other broker has: those of
-/// partitions with one replica. A replica of another partition begins anew. To be called once the node knows the metadata, before the broker registers with the folders that it has.
+/// Checks that no log directory is missing that holds a partition's only replica according to the metadata. Replicas of
+/// other partitions start over. Call it once the node knows the metadata, before the broker registers its log
+/// directories.
 ///
-/// This is for a node that is a cluster of its own. A node with others starts without those partitions.
+/// This is for a single-node cluster. A node of a larger cluster starts without those partitions.
 ///
 /// # Errors
-/// One is not there: its disk is not mounted, or `log.dirs` does not name it any more.
+/// A log directory is missing: its disk is not mounted, or `log.dirs` no longer lists it.
 pub fn check_directories(node: &Node) -> Result<(), FolderError> {
     let view = node.view();
     let present: BTreeSet<DirectoryId> = node.folders().iter().map(|folder| folder.id()).collect();
     let registered =
         view.image.broker(node.me()).map_or(&[][..], |broker| broker.log_dirs.as_slice());
-    // The controller learns a little later than its creation where a partition is, so until then it may
-    // be in a folder that is missing now.
+    // The controller learns a partition's log directory shortly after its creation. A partition without one may be in a
+    // directory that is missing now.
     let gone = registered.iter().find(|known| !present.contains(known)).copied();
     let mut missing: BTreeMap<DirectoryId, Vec<String>> = BTreeMap::new();
     for topic in view.image.topics() {
@@ -152,7 +152,7 @@ pub fn check_directories(node: &Node) -> Result<(), FolderError> {
         }
     }
     let Some((directory, partitions)) = missing.into_iter().next() else { return Ok(()) };
-    // The folder that the broker has not registered before is the one that took the other's place.
+    // A log directory that the broker has not registered before has replaced the missing one.
     let suspect = node.folders().iter().find(|folder| !registered.contains(&folder.id()));
     let options = format!("--node-id {} --directory-id {directory}", node.me());
     let remedy = match suspect {
@@ -174,7 +174,8 @@ pub fn check_directories(node: &Node) -> Result<(), FolderError> {
     })
 }
 
-/// Describes each topic with partitions that are offline because this broker lacks the folder with their only copy.
+/// Describes each topic with partitions that are offline because this broker lacks the log directory with their only
+/// copy.
 pub fn missing_copies(node: &Node) -> Vec<String> {
     let view = node.view();
     let own = view.image.broker(node.me()).and_then(|own| own.endpoints.first());
@@ -193,11 +194,11 @@ pub fn missing_copies(node: &Node) -> Vec<String> {
     described.collect()
 }
 
-/// Opens and locks every log folder of a broker. `options` says how, one call a folder, each with
-/// another id for a folder that is new.
+/// Opens and locks every log directory of a broker. `options` is called once per directory, and provides a fresh id in
+/// case the directory is new.
 ///
 /// # Errors
-/// A folder cannot be used, or they do not belong together.
+/// A log directory cannot be used, or they belong to different clusters.
 pub fn open_folders(
     server: &ServerConfig,
     disk: &Arc<dyn Disk>,
@@ -205,8 +206,7 @@ pub fn open_folders(
 ) -> Result<OpenedFolders, OpenFoldersError> {
     let mut folders = Vec::new();
     for path in &server.log_dirs {
-        // Tools are told of folders and name them again (AlterReplicaLogDirs), so their paths must
-        // mean the same wherever they are read.
+        // Tools read these paths and send them back (AlterReplicaLogDirs), so they must be absolute.
         let path = std::path::absolute(path).unwrap_or_else(|_| path.clone());
         match LogFolder::open(Arc::clone(disk), &path, options()) {
             Ok(folder) => folders.push(folder),
@@ -232,21 +232,21 @@ pub fn open_folders(
     Ok(OpenedFolders { folders, cluster_id })
 }
 
-/// Leaves folders of which no log was opened as they were found: with the proof of a clean stop, if there was one.
+/// Restores the clean shutdown marker of each log directory that had one. No log in them was opened.
 fn give_back(folders: &[LogFolder]) {
     for folder in folders {
         if let Some(proof) = folder.clean_stop() {
-            // Where it cannot be written the next start takes it for a crash.
+            // If this fails, the next startup assumes a crash.
             let _ = folder.close_clean(&[], proof.broker_epoch);
         }
     }
 }
 
-/// Notes in every log folder which cluster it belongs to, and gives the cluster's id: the one in the
-/// metadata, or `new` where the metadata has none.
+/// Writes the cluster id to every log directory, and returns it. It comes from the metadata, or is `new` if the
+/// metadata has none.
 ///
 /// # Errors
-/// A folder belongs to another cluster, or cannot be written.
+/// A log directory belongs to another cluster, or cannot be written.
 pub fn adopt_cluster(node: &Node, new: String) -> Result<String, FolderError> {
     let id = node.view().image.cluster_id().map_or(new, ToString::to_string);
     for folder in node.folders() {
@@ -255,7 +255,7 @@ pub fn adopt_cluster(node: &Node, new: String) -> Result<String, FolderError> {
     Ok(id)
 }
 
-/// What the first leader of a new cluster does first.
+/// The first command of a new cluster's first leader.
 pub fn initialize(cluster_id: String) -> InitializeCluster {
     let levels = [
         (version::FEATURE, version::FIRST),
@@ -269,11 +269,11 @@ pub fn initialize(cluster_id: String) -> InitializeCluster {
     }
 }
 
-/// By which rules a controller with these settings decides.
+/// The controller's policy for these settings.
 pub fn policy(server: &ServerConfig) -> Policy {
     let settings = BrokerConfig::resolve(Layers::at_start(server));
-    // The nodes of a new cluster register one after the other. A topic must not lack replicas for good because
-    // somebody created it before all were there.
+    // The nodes of a new cluster register one after the other. A topic must not lack replicas permanently because it
+    // was created before all had registered.
     let nodes = server.promised_brokers();
     let wanted = i16::try_from(nodes.min(DEFAULT_REPLICATION_FACTOR_MAX)).ok();
     let wanted = wanted.filter(|_| nodes > 1);
@@ -290,11 +290,11 @@ pub fn policy(server: &ServerConfig) -> Policy {
     }
 }
 
-/// Notes this run in the log folders, and returns those that are copies from before the broker's last run. To be called
-/// with current metadata, before the broker registers in a cluster.
+/// Records this incarnation in the log directories, and returns those that are stale copies from before the broker's
+/// last run. Call it with current metadata, before the broker registers in a cluster.
 ///
 /// # Errors
-/// A folder cannot be read or written.
+/// A log directory cannot be read or written.
 pub fn begin_run(node: &Node, incarnation_id: Uuid) -> Result<Vec<&Path>, FolderError> {
     let view = node.view();
     let mut old = Vec::new();
@@ -313,8 +313,8 @@ pub fn begin_run(node: &Node, incarnation_id: Uuid) -> Result<Vec<&Path>, Folder
     Ok(old)
 }
 
-/// Names the log folders that may lack records: empty ones, damaged ones, and those without the proof of a clean stop. The
-/// broker must tell the controller after it has registered and before its first heartbeat.
+/// Lists the log directories that may lack records: empty ones, damaged ones, and those without a clean shutdown
+/// marker. The broker must report them to the controller after it has registered and before its first heartbeat.
 pub fn lost_directories(node: &Node) -> Option<LoseDirectories> {
     let image = Arc::clone(&node.view().image);
     let broker_epoch = image.broker(node.me())?.epoch;
@@ -322,9 +322,10 @@ pub fn lost_directories(node: &Node) -> Option<LoseDirectories> {
         node.folders().iter().filter(|one| select(one.log_folder())).map(|one| one.id()).collect()
     };
     let directories = ids_of(&LogFolder::begins_anew);
-    // Damage counts for all folders, because the metadata may not know of a replica's last move.
+    // Damage counts for all log directories, because the metadata may not know of a replica's last move.
     let is_damaged = node.folders().iter().any(|one| one.log_folder().unsynced_at_open().is_none());
-    // `headwater log recover` leaves a proof without an epoch. It cannot bring back what the crash has lost.
+    // `headwater log recover` leaves a clean shutdown marker without an epoch. It cannot restore the records that the
+    // crash has lost.
     let crashed = ids_of(&|folder| {
         is_damaged || folder.clean_stop().is_none_or(|proof| proof.broker_epoch < 0)
     });
@@ -344,15 +345,15 @@ pub fn lost_directories(node: &Node) -> Option<LoseDirectories> {
     })
 }
 
-/// Notes in the log folders that the cluster was told of [`lost_directories`].
+/// Records in the log directories that [`lost_directories`] was reported to the cluster.
 ///
 /// # Errors
-/// A folder cannot be written.
+/// A log directory cannot be written.
 pub fn note_begun(node: &Node) -> Result<(), FolderError> {
     node.folders().iter().try_for_each(|folder| folder.log_folder().note_begun())
 }
 
-/// What makes a broker known to its cluster. `incarnation_id` differs from start to start.
+/// The broker's registration with its cluster. `incarnation_id` differs from start to start.
 pub fn registration(node: &Node, endpoints: Vec<Endpoint>, incarnation_id: Uuid) -> RegisterBroker {
     node.note_incarnation(incarnation_id);
     let supported = features::SUPPORTED.iter().map(|feature| {
@@ -372,8 +373,8 @@ pub fn registration(node: &Node, endpoints: Vec<Endpoint>, incarnation_id: Uuid)
     }
 }
 
-/// The command for a registration that may cross the network, and so may arrive after its process has ended. If it gets
-/// STALE_BROKER_EPOCH, a broker that starts asks again with a new command.
+/// The command for a registration that may cross the network, and so may arrive after its process has ended. After
+/// STALE_BROKER_EPOCH, a starting broker retries with a new command.
 pub fn registration_command(node: &Node, registration: RegisterBroker) -> Command {
     let replaced_epoch = node.view().image.broker(node.me()).map_or(-1, |known| known.epoch);
     Command::RegisterBrokerAfter { registration, replaced_epoch }

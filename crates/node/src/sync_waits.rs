@@ -1,7 +1,7 @@
-//! Finds producers whose speed the disk's syncs decide.
+//! Finds producers whose throughput is limited by disk syncs.
 //!
-//! A producer with one request in flight sends nothing while that request waits for its sync. A broker that does not sync
-//! serves it faster, and its owner cannot see why. So the broker names it in a metric and for `cluster health`.
+//! A producer with one request in flight sends nothing while that request waits for its sync. A broker that does not
+//! sync serves it faster, and its owner cannot see why. So the broker reports it in a metric and in `cluster health`.
 
 use crate::context::RequestContext;
 use headwater_protocol::extension::WaitingProducer;
@@ -10,23 +10,24 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-/// A connection is judged by spans of at least this length.
+/// The minimum length of the time window in which a connection is evaluated.
 const SPAN_MS: u64 = 5_000;
-/// The requests that a span must have. Fewer long waits point to a failure, and not to the producer.
+/// The minimum number of requests in a window. Fewer, longer waits indicate a failure rather than a producer problem.
 const REQUESTS_MIN: u32 = 50;
-/// The share of a span that the producer must have spent waiting.
+/// The percentage of a window that the producer must have spent waiting.
 const WAITED_PERCENT_MIN: u64 = 50;
-/// How long a producer is named after its last such span.
+/// How long a producer is reported after its last such window.
 const NAMED_MS: u64 = 60_000;
-/// Producers that a broker names at most.
+/// The maximum number of producers that a broker reports.
 const NAMED_MAX: usize = 20;
 
 /// The waits of one connection's requests that were alone in flight.
 ///
-/// Most waits are shorter than the clock's step. Their sum is right all the same, because each is rounded up or down by chance.
+/// Most waits are shorter than the clock's resolution. Their sum is still accurate, because each is randomly rounded up
+/// or down.
 #[derive(Debug, Default)]
 pub(crate) struct LoneWaits {
-    /// Since when the only request waits, and its bytes.
+    /// When the only request began to wait, and its size in bytes.
     waiting: Option<(u64, usize)>,
     span: Option<Span>,
 }
@@ -40,12 +41,12 @@ pub(crate) struct Span {
 }
 
 impl LoneWaits {
-    /// A request has come. `bytes` is given if it waits for a sync, and no other request is in flight.
+    /// Records a new request. `bytes` is set if it waits for a sync, and no other request is in flight.
     pub fn begin(&mut self, bytes: Option<usize>, now: Now) {
         self.waiting = bytes.map(|bytes| (now.monotonic_ms, bytes));
     }
 
-    /// A request is answered. Gives the span that ends with it, if the producer has mostly waited in that.
+    /// Records a response. Returns the window that ends with it, if the producer spent most of that window waiting.
     pub fn end(&mut self, now: Now) -> Option<Span> {
         let (since_ms, bytes) = self.waiting.take()?;
         let span = self.span.get_or_insert(Span { began_ms: since_ms, ..Span::default() });
@@ -59,7 +60,8 @@ impl LoneWaits {
     }
 }
 
-/// The producers that have mostly waited of late, by client id and address, with the time of their last span.
+/// The producers that recently spent most of their time waiting, by client id and address, with the time of their last
+/// window.
 #[derive(Default)]
 pub(crate) struct WaitingProducers(Mutex<BTreeMap<(String, IpAddr), (u64, Span)>>);
 
@@ -97,7 +99,7 @@ mod tests {
         Now { wall_ms: 0, monotonic_ms }
     }
 
-    /// The first span of a producer that waits and pauses in turn.
+    /// The first reported window of a producer that alternately waits and pauses.
     fn span(wait_ms: u64, pause_ms: u64, is_alone: bool) -> Option<Span> {
         let mut waits = LoneWaits::default();
         (0..2 * SPAN_MS).step_by((wait_ms + pause_ms) as usize).find_map(|now_ms| {

@@ -1,4 +1,4 @@
-//! Has the controller remove expired delegation tokens. A login refuses them before that too.
+//! Asks the controller to remove expired delegation tokens. Logins reject them even before that.
 
 use crate::node::View;
 use crate::outbox::{Effect, Outbox};

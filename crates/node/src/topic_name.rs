@@ -1,4 +1,4 @@
-//! What a topic may be called, and which topics are the broker's own.
+//! The rules for topic names, and which topics are internal.
 
 use headwater_metadata::decide::INTERNAL_TOPICS;
 use headwater_metadata::limits::TOPIC_NAME_CHARS_MAX;
@@ -15,12 +15,12 @@ pub fn is_valid_topic_name(name: &str) -> bool {
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._-".contains(&byte))
 }
 
-/// Whether a topic belongs to a coordinator that this broker lacks. It has them all.
+/// Whether a topic belongs to a coordinator that this broker lacks. Always false, because it has all coordinators.
 pub fn awaits_coordinator(_name: &str) -> bool {
     false
 }
 
-/// Whether a topic is one of the broker's own: clients read it but do not write.
+/// Whether a topic is internal: clients may read it but not write to it.
 pub fn is_internal(name: &str) -> bool {
     INTERNAL_TOPICS.contains(&name)
 }

@@ -3,9 +3,9 @@
 //! After a crash the controller must not elect such replicas. The `durability` at the broker's return does not tell
 //! which they are, because it may have been raised just before the crash, or in the settings file after it. So:
 //!
-//! 1. A replica with `durability=replicated` works as with `fsync` until every log folder lists its topic.
-//! 2. After a raise the topic stays listed until the records from before are synced.
-//! 3. A broker that returns from a crash names the listed topics to the controller.
+//! 1. A replica with `durability=replicated` works as with `fsync` until every log directory lists its topic.
+//! 2. After the durability is raised, the topic stays listed until the earlier records are synced.
+//! 3. After a crash, the broker reports the listed topics to the controller.
 //!
 //! The only replica of a partition needs no entry, because it is elected in any case.
 
@@ -16,20 +16,20 @@ use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The lists of all log folders.
+/// The lists of all log directories.
 pub(crate) struct UnsyncedTopics(Arc<Mutex<Lists>>);
 
 struct Lists {
-    /// Every working folder lists these, also if a write fails.
+    /// Every working log directory lists these topics, even if a write fails.
     listed: BTreeSet<TopicId>,
     phase: Phase,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
-    /// No folder lists more.
+    /// No log directory lists more than `listed`.
     Equal,
-    /// A folder may list more.
+    /// A log directory may list more than `listed`.
     Unequal,
     /// A task writes the lists.
     Writing,
@@ -72,7 +72,7 @@ impl UnsyncedTopics {
     }
 }
 
-/// Returns whether the folder lists the topics now. If its disk is full, the next review retries.
+/// Returns whether the log directory lists the topics now. If its disk is full, the next review retries.
 fn write(folder: &Folder, topics: &BTreeSet<TopicId>) -> bool {
     let Err(error) = folder.log_folder().list_unsynced(topics) else { return true };
     if !error.lacks_only_room() {

@@ -16,13 +16,13 @@ const JOB_WAIT_MAX_MS: i64 = 300_000;
 pub(crate) enum Condition {
     /// The log is open.
     Open,
-    /// A read of so many bytes from this offset meets no cold data.
+    /// A read of this many bytes from this offset hits no cold data.
     Warm(Offset, usize),
-    /// A search for this timestamp meets no cold data.
+    /// A search for this timestamp hits no cold data.
     WarmTime(i64),
     /// All records before this end are committed.
     Committed(EndOffset),
-    /// All replicas that count have deleted the records before this offset.
+    /// The low watermark has reached this offset.
     Deleted(Offset),
 }
 
@@ -66,7 +66,7 @@ pub(crate) fn after_job<R: Send + 'static, T: 'static>(
     Waiter { pending: Vec::new(), then: Some(Box::new(then)) }.park(call, JOB_WAIT_MAX_MS)
 }
 
-/// Whether a condition is still open. If so, the partition wakes `ticket` when that may have changed.
+/// Whether a condition is still pending. If so, the partition wakes `ticket` when that may have changed.
 fn keeps_waiting(
     call: &mut Call<'_>,
     partition: &Arc<Partition>,
@@ -113,7 +113,7 @@ impl<T> Parked for Waiter<T> {
                 return Progress::Waits;
             }
         }
-        // First, because the rest of the handler may wait for the same partitions.
+        // Unregister first, because the rest of the handler may wait for the same partitions.
         self.retire(call.node, ticket);
         Progress::Handled(self.then.take().map_or(Answer::Close, |then| then(call, wake)))
     }

@@ -1,7 +1,6 @@
-//! One worker's part of the node: its connections and the requests of theirs that wait.
+//! One worker's part of the node: its connections and their parked requests.
 //!
-//! A worker belongs to one thread. What another thread has for one of its requests comes in by
-//! [`Worker::resume`], through the shell.
+//! A worker belongs to one thread. Other threads wake its requests through the shell, which calls [`Worker::resume`].
 
 use crate::api;
 use crate::call::{Call, Step};
@@ -23,11 +22,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use thiserror::Error;
 
-/// What one request may cost in memory while it is decoded, its record bytes apart, which stay
-/// slices of the frame. A fetch of 100,000 partitions takes a tenth of it.
+/// The memory limit for decoding one request. It excludes record bytes, which stay slices of the frame. A fetch of
+/// 100,000 partitions takes a tenth of it.
 pub const REQUEST_MEMORY_BYTES_MAX: usize = 64 << 20;
 
-/// Why a connection has to be closed: what it sent cannot be answered.
+/// Why a frame cannot be answered, so that its connection must be closed.
 #[derive(Debug, Error)]
 #[expect(missing_docs, reason = "each message says it")]
 pub enum FrameError {
@@ -49,7 +48,7 @@ pub struct Worker {
     connections: BTreeMap<ConnectionId, Connection>,
     next_connection: u64,
     parked: ParkedTable,
-    /// As the newest request has seen the cluster.
+    /// Whether the cluster had quotas at the latest request.
     has_quotas: bool,
 }
 
@@ -65,7 +64,7 @@ impl Worker {
         }
     }
 
-    /// Takes in a new connection.
+    /// Registers a new connection.
     pub fn connect(
         &mut self,
         make_context: impl FnOnce(ConnectionId) -> RequestContext,
@@ -76,7 +75,7 @@ impl Worker {
         id
     }
 
-    /// The connection, to take its answers from.
+    /// A connection, from which the shell takes the responses.
     pub fn connection(&mut self, id: ConnectionId) -> Option<&mut Connection> {
         self.connections.get_mut(&id)
     }
@@ -91,11 +90,11 @@ impl Worker {
         self.parked.in_use()
     }
 
-    /// Handles one request: the bytes of a frame without its length prefix. The caller has asked
-    /// [`Connection::may_begin`] before.
+    /// Handles one request: the bytes of a frame without its length prefix. The caller has checked
+    /// [`Connection::may_begin`].
     ///
     /// # Errors
-    /// When the connection has to be closed; answers that were due before are still to be sent.
+    /// The connection must be closed. Earlier responses must still be sent.
     pub fn handle_frame(
         &mut self,
         node: &Node,
@@ -194,7 +193,7 @@ impl Worker {
         Ok(())
     }
 
-    /// Takes up a request that was answered outside of the node; the answer leaves in its turn.
+    /// Queues a response that was built outside of the node. It is sent in request order.
     ///
     /// # Errors
     /// There is no such connection.
@@ -204,8 +203,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Resumes a parked request; gives the connection that may now have an answer to send, or accept
-    /// another request.
+    /// Resumes a parked request. Returns its connection if that may now have a response to send, or accept another
+    /// request.
     pub fn resume(
         &mut self,
         node: &Node,
@@ -287,13 +286,13 @@ impl Worker {
         self.parked.pop_expired(now.monotonic_ms)
     }
 
-    /// Whose request waits under a ticket, if one does.
+    /// The connection whose request is parked under a ticket, if any.
     pub fn connection_of(&self, ticket: Ticket) -> Option<ConnectionId> {
         self.parked.connection_of(ticket)
     }
 
-    /// A request of this connection panicked while it was resumed: it is given up, and the connection
-    /// has to be closed, since its answers come in order.
+    /// Abandons a request that panicked while it was resumed. Its connection must be closed, because responses must
+    /// come in order.
     pub fn abandon(&mut self, id: ConnectionId, ticket: Ticket) {
         self.parked.release(ticket);
         if let Some(connection) = self.connections.get_mut(&id) {
@@ -301,18 +300,18 @@ impl Worker {
         }
     }
 
-    /// When [`Worker::pop_expired`] has something to give next, on the monotonic clock.
+    /// The next deadline for [`Worker::pop_expired`], on the monotonic clock.
     pub fn next_deadline(&self) -> Option<u64> {
         self.parked.next_deadline()
     }
 
-    /// Forgets a connection and what of its requests still waits.
+    /// Removes a connection and its parked requests.
     pub fn disconnect(&mut self, node: &Node, id: ConnectionId) {
-        // The next tick releases its locks.
+        // The next tick releases the record locks of its share sessions.
         self.disconnect_into(node, id, &mut Outbox::new());
     }
 
-    /// The same, and the records that its share sessions hold are released at once.
+    /// Like `disconnect`, but releases the records of its share sessions at once.
     #[doc(hidden)]
     pub fn disconnect_into(&mut self, node: &Node, id: ConnectionId, out: &mut Outbox) {
         let Some(connection) = self.connections.remove(&id) else { return };

@@ -1,5 +1,5 @@
-//! DescribeAcls, CreateAcls and DeleteAcls. Without an authorizer the broker answers like Apache Kafka,
-//! because MirrorMaker 2 and others ask at regular intervals.
+//! DescribeAcls, CreateAcls and DeleteAcls. Without an authorizer the broker responds like Apache Kafka, because
+//! MirrorMaker 2 and other tools poll these APIs.
 
 use super::support::{
     ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, outcome, refusal_of_size, told,

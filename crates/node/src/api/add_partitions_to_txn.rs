@@ -1,6 +1,7 @@
 //! AddPartitionsToTxn and AddOffsetsToTxn: partitions join a transaction.
 //!
-//! Producers of the first protocol send versions up to 3. From version 4 on only brokers ask, for several producers at once.
+//! Producers with the first transaction protocol send versions up to 3. Only brokers send version 4 and later, for
+//! several producers at once.
 
 use super::support::coordinator_error;
 use crate::authorizer::{Operation, Resource};
@@ -74,7 +75,7 @@ fn for_broker(
         topic_results,
         ..Default::default()
     };
-    // The answer names each by its id alone.
+    // Deduplicate, because the response identifies each transaction only by its id.
     let by_id: BTreeMap<_, _> =
         transactions.into_iter().map(|one| (one.transactional_id.clone(), one)).collect();
     let (mut told, mut asked) = (Vec::new(), Vec::new());
@@ -111,7 +112,8 @@ fn for_broker(
     })
 }
 
-/// The partitions of a request. If one is forbidden or unknown, none is added, and the error is the answer.
+/// The partitions of a request. If one is unauthorized or unknown, none is added, and `Err` holds the results for the
+/// response.
 fn check(
     call: &Call<'_>,
     topics: &[AddPartitionsToTxnTopic],

@@ -1,5 +1,5 @@
-//! AlterConfigs: replaces all that is set for some resources. Superseded by
-//! IncrementalAlterConfigs (KIP-339), but still sent by older clients.
+//! AlterConfigs: replaces all configs of some resources. Superseded by IncrementalAlterConfigs (KIP-339), but still
+//! sent by older clients.
 
 use super::configs::{AlteredResource, BROKER_LOGGER, sort_out};
 use super::support::{ANSWERED_MAX, Refusal, controller_deadline, refusal_of_size, repeated};

@@ -1,4 +1,5 @@
-//! AlterPartitionReassignments: has the controller move partitions to other brokers, or cancel such moves (KIP-455).
+//! AlterPartitionReassignments: asks the controller to move partitions to other brokers, or to cancel such moves
+//! (KIP-455).
 
 use super::support::{CLUSTER_NOT_ALLOWED, outcome, refusal_at_once, refusal_of, told};
 use crate::authorizer::Operation;
@@ -43,8 +44,8 @@ pub(super) fn handle(
     })
 }
 
-/// A name or a list that is too long is cut just above its bound. So the command is bounded, and the controller
-/// still refuses the partition.
+/// A name or list that is too long is truncated to just above its limit. So the command's size is bounded, and the
+/// controller still rejects the partition.
 fn wishes(topic: &ReassignableTopic) -> impl Iterator<Item = Reassignment> {
     let brokers = |ids: &[i32]| {
         ids.iter().copied().map(BrokerId).take(REPLICAS_PER_PARTITION_MAX + 1).collect()

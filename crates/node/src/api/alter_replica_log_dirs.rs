@@ -1,7 +1,7 @@
-//! AlterReplicaLogDirs: which log folder of this broker shall hold a replica (KIP-113).
+//! AlterReplicaLogDirs: chooses the log directory of a replica on this broker (KIP-113).
 //!
-//! The answer says whether the wish was taken up: a replica that lies elsewhere is moved in the
-//! background, and a wish for the folder where it lies calls a move off.
+//! The response only says whether the request was accepted. A replica in another directory moves in the background, and
+//! naming its current directory cancels a move.
 
 use super::support::{ANSWERED_MAX, refusal_of_size};
 use crate::authorizer::Operation;
@@ -21,7 +21,7 @@ pub(super) fn handle(
     request: AlterReplicaLogDirsRequest,
 ) -> Answer<AlterReplicaLogDirsResponse> {
     let allowed = call.allows_on_cluster(Operation::Alter);
-    // A replica that is named twice is answered once; its last wish holds.
+    // A replica that is named twice gets one result, and its last entry wins.
     let mut topics: BTreeMap<Str, BTreeMap<i32, ErrorCode>> = BTreeMap::new();
     let wishes = request.dirs.iter().flat_map(|dir| &dir.topics);
     let refusal = refusal_of_size(wishes.map(|topic| topic.partitions.len()).sum());

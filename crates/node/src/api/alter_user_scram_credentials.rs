@@ -89,7 +89,7 @@ fn upsertion(asked: &ScramCredentialUpsertion) -> Result<ScramChange, Refusal> {
     if iterations > *SCRAM_ITERATIONS.end() {
         return Err(unacceptable("Too many iterations"));
     }
-    // Anyone could derive the keys from an empty one.
+    // Anyone could derive the keys from an empty salted password.
     if asked.salted_password.is_empty() {
         return Err(unacceptable("Salted password must not be empty"));
     }

@@ -15,7 +15,7 @@ use headwater_types::ErrorCode;
 pub(super) const VERSIONS: (i16, i16) =
     (*ApiVersionsRequest::VERSIONS.start(), *ApiVersionsRequest::VERSIONS.end());
 
-/// First version in which a client must say what it is (KIP-511).
+/// First version in which a client must send its software name and version (KIP-511).
 const NAMES_SOFTWARE_FROM: i16 = 3;
 /// First version whose clients cope with features that start at level 0 (KAFKA-17011).
 const LEVEL_ZERO_FROM: i16 = 4;
@@ -49,7 +49,8 @@ pub(super) fn handle_any_version(
 }
 
 fn handle(call: &mut Call<'_>, request: ApiVersionsRequest) -> Answer<ApiVersionsResponse> {
-    // With a new connection a client would ask this broker for metadata again, and never another one.
+    // If this broker's metadata is stale, close the connection. Otherwise a reconnecting client would keep asking this
+    // broker for metadata, and never another one.
     if call.node.is_left_behind() {
         return Answer::Close;
     }
@@ -100,7 +101,8 @@ fn handle(call: &mut Call<'_>, request: ApiVersionsRequest) -> Answer<ApiVersion
     })
 }
 
-/// Whether a text may name client software: letters, digits, `-` and `.`, the latter two inside.
+/// Whether a client software name or version is valid: letters, digits, `-` and `.`, with a letter or digit at both
+/// ends.
 fn is_software_word(text: &str) -> bool {
     let bytes = text.as_bytes();
     let ends_well = |end: Option<&u8>| end.is_some_and(u8::is_ascii_alphanumeric);

@@ -84,7 +84,7 @@ fn entry((entity, values): (&QuotaEntity, &BTreeMap<QuotaKey, f64>)) -> EntryDat
     EntryData { entity: entity.collect(), values: values.collect(), ..Default::default() }
 }
 
-/// The one spelling of an address.
+/// The canonical form of an IP address.
 fn address(text: &str) -> Option<String> {
     Some(text.parse::<IpAddr>().ok()?.to_canonical().to_string())
 }
@@ -167,7 +167,7 @@ fn respond(
     AlterClientQuotasResponse { entries: entries.collect(), ..Default::default() }
 }
 
-/// An error quotes only the beginning of a text, because the response must hold it.
+/// Errors quote only the start of a client's string, so that they fit into the response.
 fn parse(entry: &alter_client_quotas::EntryData) -> ItemResult<QuotaChange> {
     let invalid = |text: String| CommandError::new(ErrorCode::InvalidRequest, text);
     let mut entity = QuotaEntity::default();

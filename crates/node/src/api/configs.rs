@@ -1,5 +1,5 @@
-//! What the APIs about configs have in common: which resources there are, who may touch them, and
-//! the two ways of altering them.
+//! Code shared by the config APIs: resource types, authorization, and the common part of AlterConfigs and
+//! IncrementalAlterConfigs.
 
 use super::support::{
     CLUSTER_NOT_ALLOWED, GROUP_NOT_ALLOWED, Refusal, TOPIC_NOT_ALLOWED, outcome, refusal_of, told,
@@ -15,15 +15,14 @@ use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The kind of resource that stands for a broker's loggers (KIP-412). Levels of loggers are no
-/// metadata: they are kept nowhere and die with the broker.
+/// The resource type of a broker's loggers (KIP-412). Log levels are not metadata: they are not stored, and are lost
+/// when the broker stops.
 pub(super) const BROKER_LOGGER: i8 = 8;
 
-/// The config that names the log folders that get no new replicas.
+/// The config that names the log directories that get no new replicas.
 const CORDONED: &str = "cordoned.log.dirs";
 
-/// The configs that a list of names and values stands for: the last of several of one name holds,
-/// null ones are no configs.
+/// Builds configs from name-value pairs. If a name repeats, the last value wins. Null values are ignored.
 pub(super) fn overrides_of<'a>(pairs: impl Iterator<Item = (&'a Str, &'a Option<Str>)>) -> Configs {
     pairs
         .filter_map(|(name, value)| Some((Arc::from(&**name), Arc::from(&**value.as_ref()?))))
@@ -33,7 +32,7 @@ pub(super) fn overrides_of<'a>(pairs: impl Iterator<Item = (&'a Str, &'a Option<
 /// Whether the sender may do `operation` to the configs of a kind of resource.
 ///
 /// # Errors
-/// Kafka's code and words for that kind.
+/// Kafka's authorization error and message for that resource type.
 pub(super) fn check_allowed(
     call: &Call<'_>,
     operation: Operation,
@@ -59,22 +58,21 @@ pub(super) fn check_allowed(
 pub(super) struct AlteredResource {
     pub resource_type: i8,
     pub name: Str,
-    /// In the order of the request, or what is wrong with one of them.
+    /// The changes in request order, or the error for an invalid one.
     pub changes: Result<Vec<ConfigChange>, Refusal>,
 }
 
-/// What a request that alters configs comes to: what is answered here, and what the controller is
-/// to decide.
+/// A config change request, split into the results decided on this broker and the changes for the controller.
 pub(super) struct Sorted {
-    /// For each resource of the request in order.
+    /// One result for each resource, in request order.
     pub refusals: Vec<(i8, Str, Refusal)>,
-    /// For the controller.
+    /// The changes to send to the controller.
     pub changes: Vec<ResourceChanges>,
-    /// The places of `changes` among the others.
+    /// For each entry of `changes`, its index in `refusals`.
     places: Vec<usize>,
 }
 
-/// Sorts out what can be answered without the controller.
+/// Separates the resources that this broker can answer from those that need the controller.
 pub(super) fn sort_out(
     call: &Call<'_>,
     resources: Vec<AlteredResource>,
@@ -112,7 +110,7 @@ fn to_metadata(call: &Call<'_>, altered: &AlteredResource) -> Result<ResourceCha
         let text = format!("Unknown resource type {}", altered.resource_type);
         (ErrorCode::InvalidRequest, Some(Str::from(text)))
     })?;
-    // This comes first, because the other checks tell of the broker's files (CVE-2026-112375).
+    // Authorize first, because the other checks reveal information about the broker's files (CVE-2026-112375).
     check_allowed(call, Operation::AlterConfigs, Some(kind), &altered.name)?;
     let changes = altered.changes.clone()?;
     if kind == ConfigResourceKind::Broker && !altered.name.is_empty() {
@@ -132,7 +130,8 @@ fn to_metadata(call: &Call<'_>, altered: &AlteredResource) -> Result<ResourceCha
     Ok(ResourceChanges { resource, changes })
 }
 
-/// The prefix may change while brokers run, and the controller's rules see only the settings at its start.
+/// The broker checks the prefix, because it can change at runtime and the controller's validation sees only the startup
+/// settings.
 fn check_dead_letter_prefix(call: &Call<'_>, changes: &[ConfigChange]) -> Result<(), Refusal> {
     let name = "errors.deadletterqueue.topic.name";
     let prefix = call.view.settings.dead_letter_topic_prefix.as_str();
@@ -158,7 +157,7 @@ pub(super) fn check_store(call: &Call<'_>, topic: &str, configs: &Configs) -> Re
     Err((ErrorCode::InvalidConfig, Some(Str::from(text))))
 }
 
-/// A broker's own configs are altered at that broker, which knows how it was started.
+/// Per-broker configs must be altered on that broker, because only it knows its static configuration.
 fn check_is_me(call: &Call<'_>, name: &str) -> Result<(), Refusal> {
     let me = call.node.me().0;
     let text = match name.parse::<i32>() {
@@ -169,7 +168,7 @@ fn check_is_me(call: &Call<'_>, name: &str) -> Result<(), Refusal> {
     Err((ErrorCode::InvalidRequest, Some(Str::from(text))))
 }
 
-/// Only folders of this broker can be cordoned.
+/// Only this broker's log directories can be cordoned.
 fn check_folders(call: &Call<'_>, changes: &[ConfigChange]) -> Result<(), Refusal> {
     let named = changes
         .iter()
@@ -188,7 +187,7 @@ fn check_folders(call: &Call<'_>, changes: &[ConfigChange]) -> Result<(), Refusa
 }
 
 impl Sorted {
-    /// Puts what the controller decided in its places.
+    /// Merges the controller's decisions into the results.
     pub fn finish(&mut self, wake: Wake) -> Vec<(i8, Str, Refusal)> {
         let mut refusals = std::mem::take(&mut self.refusals);
         let outcomes = outcome(wake, |reply| match reply {

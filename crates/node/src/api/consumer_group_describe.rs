@@ -10,7 +10,7 @@ use headwater_protocol::messages::consumer_group_describe::{
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 
-/// Kafka's words to a client that may see a group, but not all that it reads.
+/// Kafka's message for a client that may describe a group, but not all of its topics.
 pub(super) const TOPICS_HIDDEN: Str = Str::from_static(
     "The group has described topic(s) that the client is not authorized to describe.",
 );

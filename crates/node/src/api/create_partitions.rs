@@ -1,4 +1,4 @@
-//! CreatePartitions: makes topics wider, or (validate only) says whether it could.
+//! CreatePartitions: adds partitions to topics, or only validates the request.
 
 use super::support::{ANSWERED_MAX, Refusal, outcome, refusal_at_once, refusal_of, repeated, told};
 use crate::authorizer::Operation;
@@ -77,8 +77,8 @@ pub(super) fn handle(
     })
 }
 
-/// The count that decides whether the request is too large: of topics, or of all partitions that
-/// they assign.
+/// The count to check against the request size limit: the number of topics or of assigned partitions, whichever is
+/// larger.
 fn widest(topics: &[CreatePartitionsTopic]) -> usize {
     let assigned = |topic: &CreatePartitionsTopic| topic.assignments.as_ref().map_or(0, Vec::len);
     topics.len().max(topics.iter().map(assigned).sum())

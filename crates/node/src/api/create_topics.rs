@@ -1,7 +1,7 @@
-//! CreateTopics: new topics, or (validate only) whether they could be.
+//! CreateTopics: creates topics, or only validates the request.
 //!
-//! The controller decides; here the sender's rights are asked, names given twice are sorted out, and
-//! what was decided is put back in the order of the request.
+//! The controller decides. This handler checks permissions, rejects duplicate names, and puts the results back into
+//! request order.
 
 use super::configs::{check_store, overrides_of};
 use super::support::{ANSWERED_MAX, Refusal, outcome, refusal_at_once, refusal_of, repeated};
@@ -23,7 +23,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode, PartitionIndex};
 use std::collections::BTreeSet;
 
-/// First version whose answer describes the topic that was created.
+/// First version whose response describes the created topic.
 const DESCRIBES_FROM: i16 = 5;
 
 /// First version whose clients know THROTTLING_QUOTA_EXCEEDED (KIP-599).
@@ -71,7 +71,7 @@ pub(super) fn handle(
                 continue;
             }
             waiting.asked.push(Asked { place: waiting.results.len(), configs });
-            // Until the controller says otherwise.
+            // A placeholder until the controller responds.
             let unknown = (ErrorCode::UnknownServerError, None);
             waiting.results.push(refused(name, unknown));
             command.topics.push(topic);
@@ -85,8 +85,8 @@ pub(super) fn handle(
     AwaitCommand::park(deadline_ms, move |call, wake| waiting.finish(call, wake))
 }
 
-/// The count that decides whether the request is too large: of topics, of all their configs, or of
-/// all partitions that they assign. Each costs far more here than on the wire.
+/// The count to check against the request size limit: the largest of the numbers of topics, configs and assigned
+/// partitions. Each item costs far more here than on the wire.
 fn widest(topics: &[CreatableTopic]) -> usize {
     let configs: usize = topics.iter().map(|topic| topic.configs.len()).sum();
     let assignments: usize = topics.iter().map(|topic| topic.assignments.len()).sum();
@@ -97,8 +97,8 @@ pub(super) fn may_create(call: &Call<'_>, name: &str) -> bool {
     call.has_cluster_right(Operation::Create) || call.allows_on_topic(Operation::Create, name)
 }
 
-/// Takes all that the request leaves open from `defaults`. With the defaults of ordinary topics, retention
-/// would delete a coordinator's state.
+/// Fills an internal topic's unset fields from `defaults`. With the defaults of ordinary topics, retention would delete
+/// a coordinator's state.
 fn fill_in(topic: &mut CreatableTopic, defaults: NewTopic) {
     if topic.assignments.is_empty() {
         if topic.num_partitions == -1 {
@@ -134,11 +134,11 @@ fn new_topic(topic: CreatableTopic) -> NewTopic {
     }
 }
 
-/// A topic that the controller was asked for.
+/// A topic that was sent to the controller.
 struct Asked {
-    /// Its place among the results.
+    /// Its index in the results.
     place: usize,
-    /// What was to be set for it.
+    /// Its requested configs.
     configs: Configs,
 }
 

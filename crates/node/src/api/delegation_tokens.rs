@@ -39,9 +39,10 @@ const PERIOD: &str = "delegation.token.expiry.time.ms";
 /// The first version that names the requester of a token.
 const REQUESTER_FROM: i16 = 3;
 
-/// Renewers of one token. Any user may create thousands of tokens, and each node keeps them in memory.
+/// The maximum number of renewers per token. Any user may create thousands of tokens, and each node keeps them in
+/// memory.
 const RENEWERS_MAX: usize = 64;
-/// Bytes of the principals of all renewers of one token.
+/// The limit on the total size of one token's renewer principals.
 const RENEWER_BYTES_MAX: usize = 4096;
 
 pub(super) fn create(
@@ -89,7 +90,7 @@ pub(super) fn create(
     })
 }
 
-/// Gives the secret key.
+/// Checks whether the caller may create this token, and returns the secret key.
 fn check_creation(call: &Call<'_>, owner: &str, renewers: &[String]) -> Result<Secret, ErrorCode> {
     check_connection(call)?;
     if owner != &*call.context.principal
@@ -148,7 +149,7 @@ pub(super) fn expire(
     change.begin(call)
 }
 
-/// A request that names a token by its secret, and moves the token's end.
+/// A request that identifies a token by its HMAC, and changes its expiry time.
 struct ExpiryChange<T> {
     hmac: Secret,
     /// Whether the broker knows all tokens that were created before the request.
@@ -168,7 +169,7 @@ impl<T: 'static> ExpiryChange<T> {
         }
     }
 
-    /// A job finds the token's id, because that takes one HMAC for each token.
+    /// Looks up the token's id in a background job, because that computes one HMAC per token.
     fn search(&self, call: &mut Call<'_>) -> Result<(), ErrorCode> {
         let (key, image, hmac) =
             (secret_key(call)?, Arc::clone(&call.view.image), self.hmac.clone());
@@ -199,7 +200,8 @@ impl<T: 'static> Parked for ExpiryChange<T> {
             Wake::Job(found) => match found.downcast::<Option<String>>().map(|id| *id) {
                 Ok(Some(id)) => return Progress::Handled(self.submit(call, id)),
                 Ok(None) if self.has_caught_up => Err(ErrorCode::DelegationTokenNotFound),
-                // Another broker may just have created the token. After any command this broker has caught up.
+                // Another broker may just have created the token. Send any command and search again, because this
+                // broker's metadata has caught up once the command completes.
                 Ok(None) => {
                     call.extension(Extension::RemoveExpiredTokens);
                     Ok(())
@@ -268,7 +270,8 @@ fn described(call: &Call<'_>, token: &DelegationToken, key: &Secret) -> Describe
     }
 }
 
-/// The client needs a login or a certificate. A token does not count, or it could live on in its successors.
+/// The client must have authenticated with SASL or a certificate. A token does not count, or its holder could keep
+/// access by creating new tokens.
 fn check_connection(call: &Call<'_>) -> Result<(), ErrorCode> {
     let is_allowed = match call.login.as_deref().and_then(Login::session) {
         Some(session) => !session.by_delegation_token,
@@ -282,7 +285,7 @@ fn secret_key(call: &Call<'_>) -> Result<Secret, ErrorCode> {
     users.token_key().cloned().ok_or(ErrorCode::DelegationTokenAuthDisabled)
 }
 
-/// A setting is the limit of a time, and its default if the client asks for none.
+/// Caps a requested duration at a setting, which is also the default.
 fn at_most(call: &Call<'_>, setting: &str, asked_ms: i64) -> i64 {
     let limit_ms = Layers::at_start(call.node.server()).int(setting).unwrap_or(0);
     if asked_ms > 0 { asked_ms.min(limit_ms) } else { limit_ms }

@@ -1,4 +1,4 @@
-//! DeleteGroups: groups without members are forgotten, with their offsets.
+//! DeleteGroups: deletes empty groups and their offsets.
 
 use crate::authorizer::Operation;
 use crate::call::{Answer, Call};

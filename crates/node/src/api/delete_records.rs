@@ -1,8 +1,8 @@
 //! DeleteRecords: moves the first offset of partitions forward.
 //!
-//! The answer waits until the new start is on stable storage, here and on all replicas that are alive or may be
-//! elected. So deleted records come back neither after a crash nor under another leader. Kafka writes the start down
-//! within a minute. The timeout of the request is for the other replicas alone.
+//! The response waits until the new log start offset is durable, here and on all replicas that are alive or may be
+//! elected. So deleted records return neither after a crash nor under another leader. Kafka checkpoints the offset
+//! within a minute. The request's timeout applies only to the wait for other replicas.
 //!
 //! If records are written and not committed yet, the request first waits for this broker's own sync: see `own_sync.rs`.
 
@@ -28,13 +28,13 @@ use std::sync::Arc;
 
 /// Stands for the high watermark: everything that is committed.
 const EVERYTHING: i64 = -1;
-/// The answer's low watermark where there is none to tell.
+/// The response's low watermark if there is none to report.
 const NO_LOW_WATERMARK: i64 = -1;
 
-/// Up to where to delete, by topic and partition.
+/// The offset to delete up to, by topic and partition.
 type Wishes = BTreeMap<Str, BTreeMap<i32, i64>>;
 
-/// For each partition that a request names, by topic: the offset that it has to start at, or why it does not.
+/// The new log start offset or the error of each requested partition, by topic.
 type Outcomes = Vec<(Str, Vec<(i32, Result<(Arc<Partition>, Offset), ErrorCode>)>)>;
 
 pub(super) fn handle(
@@ -44,7 +44,7 @@ pub(super) fn handle(
     let wishes: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     let timeout_ms = i64::from(request.timeout_ms);
     let refusal = refusal_of_size(wishes).map(|(error, _)| error);
-    // A partition that is named twice is answered once; its last wish holds.
+    // A partition that is named twice gets one result, and its last entry wins.
     let mut topics = Wishes::new();
     let mut room = ANSWERED_MAX;
     for topic in request.topics.into_iter().take(ANSWERED_MAX) {
@@ -84,7 +84,7 @@ fn once_synced(
     })
 }
 
-/// Adds the partitions that are to be deleted further than is committed yet.
+/// Adds the partitions whose requested offset is not committed yet.
 fn add_lagging(
     call: &Call<'_>,
     topic: &str,

@@ -1,7 +1,7 @@
 //! DeleteTopics: by name, or by id from version 6 on (KIP-516).
 //!
-//! A topic that the sender may not see is not told apart from one that it may not delete, and one
-//! given by its id keeps its name to itself.
+//! A topic that the sender may not describe gets the same error as one that it may not delete. If such a topic is given
+//! by id, its name is not revealed.
 
 use super::support::{
     ANSWERED_MAX, ID_NOT_HOSTED, NOT_HOSTED, Refusal, TOPIC_NOT_ALLOWED, outcome, refusal_at_once,
@@ -20,7 +20,7 @@ use headwater_types::{ErrorCode, TopicId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// First version that knows an error of its own for "no topic is ever deleted here".
+/// First version that has the error `TOPIC_DELETION_DISABLED`.
 const DELETION_DISABLED_FROM: i16 = 3;
 
 /// A topic as the request gives it.
@@ -51,8 +51,8 @@ pub(super) fn handle(
     AwaitCommand::park(deadline_ms, move |call, wake| waiting.finish(call, wake))
 }
 
-/// Answers what can be answered here; the rest goes into the command, with its places among the
-/// results.
+/// Decides the topics that need no controller. The others go into the command, and their indexes in the results are
+/// returned too.
 fn sort_out(
     call: &mut Call<'_>,
     topics: Vec<Given>,
@@ -96,7 +96,7 @@ fn sort_out(
                 known => may_delete_by_name(call, name, known.is_some())
                     .map(|()| TopicRef::Name(name.to_string())),
             },
-            // It is answered under its name.
+            // The request also lists this topic by name, and that entry gets the result.
             (None, id) if named.contains(id) && may_delete_id(call, *id) => continue,
             (None, id) => match image.topic(*id) {
                 None => Err((ErrorCode::UnknownTopicId, Some(ID_NOT_HOSTED))),
@@ -131,7 +131,7 @@ fn charge(call: &mut Call<'_>, topic: &TopicRef) -> Result<(), Refusal> {
     call.charge_mutation(partitions, Excess::refused_from(KNOWS_QUOTA_FROM, call))
 }
 
-/// Whether it is given by its name alone or its id alone.
+/// Whether the topic is given by exactly one of name and id.
 fn is_one_name((name, id): &Given) -> bool {
     name.is_some() == id.is_zero()
 }
@@ -160,7 +160,7 @@ fn may_delete_by_name(call: &Call<'_>, name: &str, known: bool) -> Result<(), Re
 
 struct Waiting {
     results: Vec<DeletableTopicResult>,
-    /// The places of the command's topics among the results.
+    /// For each topic in the command, its index in `results`.
     places: Vec<usize>,
 }
 

@@ -1,5 +1,4 @@
-//! DescribeConfigs: what is in force for topics, brokers, groups and metrics subscriptions, and
-//! where it comes from.
+//! DescribeConfigs: the effective configs of topics, brokers, groups and metrics subscriptions, and their sources.
 
 use super::configs::{BROKER_LOGGER, check_allowed};
 use super::support::Refusal;
@@ -21,10 +20,10 @@ use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Configs in one answer. A request that names one topic over and over costs a few bytes each time,
-/// its answer kilobytes. Enough for all configs of 10,000 topics.
+/// The maximum number of configs in one response, enough for 10,000 topics. Repeating a topic costs the request a few
+/// bytes, but the response kilobytes.
 const CONFIGS_ANSWERED_MAX: usize = 400_000;
-/// Resources in one answer; those that cannot be described cost nothing of the above.
+/// The maximum number of resources in one response. Resources with an error do not count toward the config limit.
 const RESOURCES_ANSWERED_MAX: usize = 100_000;
 
 pub(super) fn handle(
@@ -35,7 +34,7 @@ pub(super) fn handle(
         resource.resource_type == BROKER_LOGGER
             || ConfigResourceKind::from_code(resource.resource_type).is_some()
     };
-    // Kafka refuses the request as a whole.
+    // As in Kafka, one unknown resource type fails the whole request.
     let all_known = request.resources.iter().all(known);
     let told =
         Told { synonyms: request.include_synonyms, documentation: request.include_documentation };
@@ -55,7 +54,7 @@ pub(super) fn handle(
         };
         DescribeConfigsResult {
             error_code: error.code(),
-            // Kafka gives an empty text where it has nothing to say, never null.
+            // Kafka sends an empty string rather than null if there is no message.
             error_message: Some(message.unwrap_or_default()),
             resource_type: resource.resource_type,
             resource_name: resource.resource_name,
@@ -69,7 +68,7 @@ pub(super) fn handle(
     })
 }
 
-/// What is told of each config beyond its value.
+/// The optional details that the request wants for each config.
 #[derive(Clone, Copy)]
 struct Told {
     synonyms: bool,
@@ -136,7 +135,7 @@ fn all_of(
     }
 }
 
-/// The configs of this broker, or with an empty name those of all brokers.
+/// The configs of this broker, or the cluster-wide defaults if the name is empty.
 fn brokers(
     call: &Call<'_>,
     layers: Layers<'_>,
@@ -148,7 +147,7 @@ fn brokers(
     let me = call.node.me().0;
     let text = match name.parse::<i32>() {
         Ok(id) if id == me => return Ok(describe_broker(layers)),
-        // Only it knows what it was started with.
+        // Only that broker knows its static configuration.
         Ok(_) => {
             format!("Unexpected broker id, expected {me} or empty string, but received {name}")
         }
@@ -157,7 +156,7 @@ fn brokers(
     Err((ErrorCode::InvalidRequest, Some(Str::from(text))))
 }
 
-/// There are no loggers to be set by name.
+/// Always an empty list for this broker, because it has no named loggers.
 fn loggers_of(call: &Call<'_>, name: &str) -> Result<Vec<DescribedConfig>, Refusal> {
     let me = call.node.me().0;
     let text = match name.parse::<i32>() {
@@ -197,13 +196,13 @@ fn spec_of(name: &str) -> Option<&'static ConfigSpec> {
     table.topic(name).or_else(|| table.broker(name)).or_else(|| table.group(name))
 }
 
-/// A config's name. Nearly all are the table's own texts: an answer about thousands of topics need
-/// not hold them thousands of times.
+/// Uses the config table's static string if possible, so that a response for thousands of topics does not hold
+/// thousands of copies of the name.
 fn known_name(name: String) -> Str {
     spec_of(&name).map_or_else(|| Str::from(name), |spec| Str::from_static(spec.name))
 }
 
-/// The value of a config, which mostly is its default.
+/// Uses the table's static string if the value is the default, as most are.
 fn known_value(name: &str, value: String) -> Str {
     match spec_of(name).and_then(ConfigSpec::default_text) {
         Some(default) if default == value => Str::from_static(default),

@@ -1,6 +1,6 @@
-//! DescribeLogDirs: this broker's log folders, how full they are and what lies in them (KIP-113).
+//! DescribeLogDirs: this broker's log directories, their disk usage and their replicas (KIP-113).
 //!
-//! What logs that were not touched yet hold is read from their folders: the work is a job.
+//! The work runs as a background job, because the sizes of unopened logs are read from disk.
 
 use crate::authorizer::Operation;
 use crate::call::{Answer, Call};
@@ -72,7 +72,7 @@ fn wanted(call: &Call<'_>, request: &DescribeLogDirsRequest) -> Vec<Arc<Partitio
     keys.into_iter().filter_map(|key| held.get(&key)).map(Arc::clone).collect()
 }
 
-/// What is found in one folder.
+/// The replicas found in one log directory.
 struct Found<'a> {
     folder: &'a Folder,
     topics: BTreeMap<Arc<str>, Vec<DescribeLogDirsPartition>>,
@@ -83,8 +83,8 @@ impl<'a> Found<'a> {
         Self { folder, topics: BTreeMap::new() }
     }
 
-    /// Adds a partition, unless it is out of service: Kafka does not list those. `now` is given where
-    /// the answer can hold how far it is compacted.
+    /// Adds a partition, unless it is offline, because Kafka does not list those. `now` is set if the response can
+    /// include the compaction progress.
     fn add(&mut self, partition: &Partition, now: Option<Now>) {
         let Ok(size) = partition.size_bytes() else { return };
         let mut entry = entry(partition, size);
@@ -94,7 +94,7 @@ impl<'a> Found<'a> {
         self.push(partition, entry);
     }
 
-    /// Adds a copy that is on its way here from another folder.
+    /// Adds a future replica that is being moved here from another log directory.
     fn add_future(&mut self, partition: &Partition, future: &FutureStatus) {
         let offset_lag = future.offset_lag;
         let entry = entry(partition, future.size_bytes);

@@ -1,4 +1,4 @@
-//! DescribeProducers: the producers that partitions remember (KIP-664).
+//! DescribeProducers: the active producers of partitions (KIP-664).
 
 use super::opening::once_open;
 use super::support::{
@@ -16,7 +16,7 @@ use headwater_protocol::messages::describe_producers::{
 use headwater_types::{ErrorCode, LeaderEpoch};
 use std::collections::BTreeSet;
 
-/// Producers in one answer: what a partition remembers may be long, and a request may name many.
+/// The maximum number of producers in one response. A partition may have many, and a request may name many partitions.
 const PRODUCERS_ANSWERED_MAX: usize = 500_000;
 
 pub(super) fn handle(
@@ -43,7 +43,7 @@ fn answer(
         let refusal = too_many.clone().or_else(|| check_topic(call, &topic.name).err());
         let mut partitions = Vec::new();
         for index in topic.partition_indexes {
-            // One that is named again would only be told again.
+            // Describe a repeated partition only once.
             if described.len() >= ANSWERED_MAX || !described.insert((topic.name.clone(), index)) {
                 continue;
             }

@@ -1,4 +1,4 @@
-//! DescribeQuorum: who leads, votes in and follows the metadata log (KIP-595, KIP-836, KIP-853).
+//! DescribeQuorum: the leader, voters and observers of the metadata log (KIP-595, KIP-836, KIP-853).
 
 use super::support::{CLUSTER_NOT_ALLOWED, NOT_HOSTED, outcome};
 use crate::authorizer::Operation;
@@ -17,9 +17,9 @@ use headwater_types::{DirectoryId, ErrorCode};
 
 /// The only partition of the metadata log.
 const METADATA_PARTITION: i32 = 0;
-/// First version that tells the voters' folders and endpoints (KIP-853).
+/// First version that reports the voters' directory ids and endpoints (KIP-853).
 const NAMES_DIRECTORIES_FROM: i16 = 2;
-/// How many topics, and of each how many partitions, are told that they are unknown.
+/// The maximum number of unknown topics in a response, and of partitions for each.
 const TOLD_MAX: usize = 100;
 /// How long the leader may take to answer.
 const LEADER_WAIT_MS: i64 = 5_000;
@@ -42,7 +42,7 @@ pub(super) fn handle(
     if status.leader.is_none() || call.view.image.members().next().is_none() {
         return Answer::Now(describe(call, &request, &status));
     }
-    // Only the leader knows how far the other members are.
+    // Only the leader knows the other members' progress.
     call.command(Command::DescribeQuorum);
     AwaitCommand::park(Some(call.now.deadline_after(LEADER_WAIT_MS)), move |call, wake| {
         let status = outcome(wake, |reply| match reply {
@@ -155,7 +155,7 @@ fn nodes(status: &QuorumStatus) -> Vec<Node> {
     nodes.collect()
 }
 
-/// Every partition asked for is unknown: the request must name the metadata log and nothing else.
+/// Reports every requested partition as unknown, because the request must name the metadata log and nothing else.
 fn not_hosted(topics: Vec<TopicData>) -> DescribeQuorumResponse {
     let topics = topics.into_iter().take(TOLD_MAX).map(|topic| ResponseTopicData {
         partitions: topic

@@ -1,7 +1,6 @@
-//! DescribeTopicPartitions: topics page by page, with what KIP-966 adds to their state.
+//! DescribeTopicPartitions: describes topics page by page, including the state that KIP-966 adds.
 //!
-//! An answer holds a bounded number of partitions; where more are asked for, its cursor says where
-//! the next one is to begin.
+//! A response holds a bounded number of partitions. If there are more, its cursor says where the next page begins.
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
@@ -16,7 +15,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode, PartitionIndex, TopicId};
 use std::collections::BTreeSet;
 
-/// "Not asked for", as Kafka says it.
+/// Kafka's value for omitted authorized operations.
 const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
 
 pub(super) fn handle(
@@ -36,7 +35,7 @@ pub(super) fn handle(
     let asked = usize::try_from(request.response_partition_limit).unwrap_or(0);
     let mut page = Page { topics: Vec::new(), room: room.min(asked).max(1), next: None };
     if request.cursor.as_ref().is_some_and(is_misplaced) {
-        // Kafka tells it with every topic.
+        // Kafka reports this error on every topic.
         request.topics.truncate(room.max(1));
         return Answer::Now(request.refused(ErrorCode::InvalidRequest, None));
     }
@@ -70,7 +69,7 @@ pub(super) fn handle(
     Answer::Now(page.response())
 }
 
-/// The answer as it fills up.
+/// The response page that is being built.
 struct Page {
     topics: Vec<DescribeTopicPartitionsResponseTopic>,
     /// How many partitions still fit.
@@ -110,8 +109,8 @@ impl Page {
         complete
     }
 
-    /// Adds a topic of which nothing but an error is told; false when the page is full. It takes
-    /// the room of one partition, so that a page of errors ends too.
+    /// Adds a topic with only an error, and returns false when the page is full. It counts as one partition, so that a
+    /// page of errors is bounded too.
     fn add_error(&mut self, call: &Call<'_>, name: &Str, error: ErrorCode) -> bool {
         if self.is_full_before(name) {
             return false;

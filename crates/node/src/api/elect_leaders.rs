@@ -1,4 +1,5 @@
-//! ElectLeaders: has the controller elect the preferred leaders, or any living replicas where no leader is left.
+//! ElectLeaders: asks the controller to elect the preferred leaders, or any live replica of a partition without a
+//! leader.
 
 use super::support::{
     ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, outcome, refusal_of, refusal_of_size, told,
@@ -55,7 +56,7 @@ fn response(replica_election_results: Vec<ReplicaElectionResult>) -> ElectLeader
     ElectLeadersResponse { replica_election_results, ..ElectLeadersResponse::default() }
 }
 
-/// Version 0 has errors only for partitions.
+/// The top-level error code. Version 0 has only per-partition errors.
 fn code_of_whole(call: &Call<'_>, error: ErrorCode) -> i16 {
     if call.api_version == 0 { 0 } else { error.code() }
 }
@@ -85,7 +86,7 @@ fn parse(
     }
 }
 
-/// The same refusal for all that was named.
+/// A response with the same error for every requested partition.
 fn refused(call: &Call<'_>, named: &[TopicPartitions], refusal: &Refusal) -> ElectLeadersResponse {
     let topics = named.iter().take(ANSWERED_MAX).map(|topic| ReplicaElectionResult {
         topic: topic.topic.clone(),
@@ -104,8 +105,8 @@ fn refused(call: &Call<'_>, named: &[TopicPartitions], refusal: &Refusal) -> Ele
     }
 }
 
-/// The partitions of a topic as they are answered if the controller is not asked about them. Those that it is asked
-/// about have no error yet.
+/// The initial results for a topic. Unknown partitions get their error here, and those that go to the controller have
+/// none yet.
 fn of_topic(call: &Call<'_>, asked: &TopicPartitions) -> ReplicaElectionResult {
     let topic = call.view.image.topic_named(&asked.topic);
     let partitions = asked.partitions.iter().map(|&index| {
@@ -131,7 +132,7 @@ fn known(call: &Call<'_>, asked: &TopicPartitions) -> Vec<TopicPartition> {
     known.map(|partition| TopicPartition { topic: topic.id, partition }).collect()
 }
 
-/// Fills in what the controller has said of each partition without an error, or of all.
+/// Fills in the controller's result for each partition that has no error yet, or the error of the whole command.
 fn tell(
     results: &mut [ReplicaElectionResult],
     elected: Result<Vec<(TopicPartition, ItemResult<()>)>, Refusal>,

@@ -10,7 +10,7 @@ use headwater_types::ErrorCode;
 
 /// First version that knows PRODUCER_FENCED.
 const FENCED_FROM: i16 = 2;
-/// First version whose end raises the epoch (KIP-890).
+/// First version in which ending a transaction bumps the producer epoch (KIP-890).
 const SECOND_PROTOCOL_FROM: i16 = 5;
 
 pub(super) fn handle(call: &mut Call<'_>, request: EndTxnRequest) -> Answer<EndTxnResponse> {

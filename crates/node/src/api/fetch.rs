@@ -1,11 +1,11 @@
 //! Fetch: records of many partitions, at once or after a wait.
 //!
-//! An answer is given at once when there is enough, when an error or a hint has to be told, or when
-//! the reader does not want to wait. Else the request parks: each move of a high watermark it looks
-//! at wakes it. It then reads again, except for the partitions that were empty and have not moved.
-//! A download from tiered storage wakes it too, and never delays the other partitions.
+//! The broker responds at once if there is enough data, if it has an error or a hint to report, or if the consumer does
+//! not want to wait. Otherwise the request is parked, and wakes whenever the high watermark of one of its partitions
+//! moves. It then reads again, except for partitions that were empty and have not moved. A download from tiered storage
+//! wakes it too, and never delays the other partitions.
 //!
-//! Other brokers copy their partitions with the same request: see [`replica`].
+//! Followers replicate with the same request: see [`replica`].
 
 mod replica;
 
@@ -31,20 +31,19 @@ use headwater_types::{
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// First version whose clients know KAFKA_STORAGE_ERROR. Older ones ask again after another error.
+/// First version whose clients know KAFKA_STORAGE_ERROR. Older ones get another error that they retry.
 const KNOWS_STORAGE_ERROR_FROM: i16 = 6;
 /// First version that a follower serves (KIP-392).
 const FOLLOWERS_SERVE_FROM: i16 = 11;
 /// First version that names topics by id alone.
 const BY_ID_FROM: i16 = 13;
-/// First version whose errors carry the leader that should have been asked (KIP-951).
+/// First version whose errors name the current leader (KIP-951).
 const NAMES_LEADER_FROM: i16 = 16;
-/// Longest that a fetch may wait, whatever it asks for, in ms. Kafka has no bound here; a day keeps
-/// a mistaken request from holding its place for ever.
+/// The cap on a fetch's wait time, in ms. Kafka has none; a day keeps a mistaken request from staying parked forever.
 const WAIT_MAX_MS: i64 = 86_400_000;
-/// How often a fetch waits for tasks: for the opening of logs, and then for their cold data.
+/// How many times a fetch may wait for disk tasks: once for logs to open, and once for their cold data.
 const DISK_WAITS_MAX: u8 = 2;
-/// The isolation level of those who see committed transactions only.
+/// The isolation level of consumers that read only committed transactions.
 const READ_COMMITTED: i8 = 1;
 
 pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<FetchResponse> {
@@ -122,7 +121,7 @@ fn session_id(plan: &SessionPlan) -> i32 {
     }
 }
 
-/// Lets tasks open logs and read cold data, so many times at most, and then goes on with the fetch.
+/// Waits at most `disk_waits` times for tasks to open logs and read cold data, and then continues the fetch.
 fn once_readable(
     call: &mut Call<'_>,
     waiting: Waiting,
@@ -163,7 +162,7 @@ fn answer_or_wait(
     let Some(ticket) = call.ticket() else { return Answer::Now(waiting.answer(call, reading)) };
     waiting.registered = reading.results.into_iter().map(|one| one.partition).collect();
     waiting.registered.iter().flatten().for_each(|partition| partition.wait_for_move(ticket));
-    // What came in between the reading and the registration must not be slept through.
+    // Read again after registering, so that records committed in between are not missed.
     let reading = waiting.read(call, Cold::Read);
     let reading = waiting.await_downloads(call, reading, ticket);
     if reading.answers_at_once(&waiting.limits) {
@@ -175,8 +174,8 @@ fn answer_or_wait(
     Answer::Later { parked: Box::new(waiting), deadline_ms: Some(call.now.deadline_after(wait_ms)) }
 }
 
-/// A copy of a name: a fetch may wait long and a session lives longer, and a slice of the frame
-/// would keep the whole buffer that it came in.
+/// Copies a name out of the request. A slice would keep the whole receive buffer alive for as long as the fetch waits
+/// or its session lives.
 fn owned(name: &str) -> Str {
     if name.is_empty() { Str::new() } else { Str::from(name) }
 }
@@ -201,8 +200,8 @@ fn wanted(request: &FetchRequest) -> Vec<Wanted> {
         .collect()
 }
 
-/// Keeps the last of each partition's entries, as Kafka does; called where there must be some that
-/// are named twice or do not exist.
+/// Keeps only the last entry of each partition, as Kafka does. Called only if the request must contain duplicate or
+/// unknown partitions.
 fn name_once(wanted: &mut Vec<Wanted>) {
     let mut seen = BTreeSet::new();
     wanted.reverse();
@@ -217,7 +216,7 @@ struct Limits {
     isolation: Isolation,
 }
 
-/// Why nothing is read of a partition.
+/// Why a partition cannot be read.
 #[derive(Clone, Copy, Debug)]
 struct Refused {
     error: ErrorCode,
@@ -235,9 +234,9 @@ impl From<ErrorCode> for Refused {
 struct Waiting {
     plan: SessionPlan,
     limits: Limits,
-    /// The consumer's rack, if this broker names followers there.
+    /// The consumer's rack, if this broker selects preferred read replicas by rack.
     rack: Option<Str>,
-    /// For each entry of the plan, the partition that has this fetch on its list.
+    /// For each entry of the plan, the partition on which this fetch is registered as a waiter.
     registered: Vec<Option<Arc<Partition>>>,
     /// For each entry of the plan, its result of the last pass if that had no records.
     empty: Vec<Option<PartitionResult>>,
@@ -254,7 +253,7 @@ struct PartitionResult {
     is_remote: bool,
 }
 
-/// What one pass over the partitions brought, in the order of the plan.
+/// The results of one pass over the partitions, in the order of the plan.
 struct Reading {
     results: Vec<PartitionResult>,
     bytes: usize,
@@ -275,7 +274,8 @@ impl Reading {
         self.results.iter().all(|one| one.is_remote)
     }
 
-    /// Keeps only the results without records, because the others hold files open. A remote one changes without a move.
+    /// Keeps only the results without records, because the others hold files open. Remote results are dropped too,
+    /// because they can change while the high watermark stays.
     fn into_empty(self) -> Vec<Option<PartitionResult>> {
         let is_empty = |one: &PartitionResult| {
             !one.is_remote && one.result.as_ref().is_ok_and(|read| read.records.bytes == 0)
@@ -301,7 +301,8 @@ impl Waiting {
         self.read_except(call, cold, std::iter::empty())
     }
 
-    /// `empty` has an item for each entry of the plan: a result without records that still holds, or `None`.
+    /// Reads the partitions, but reuses cached results. `empty` has an item for each entry of the plan: a still valid
+    /// result without records, or `None`.
     fn read_except(
         &self,
         call: &mut Call<'_>,
@@ -319,8 +320,8 @@ impl Waiting {
             let bytes_max = usize::try_from(wanted.bytes_max)
                 .unwrap_or(0)
                 .min(self.limits.bytes_max.saturating_sub(reading.bytes));
-            // The first that has something gives at least one batch, or a reader whose limit is smaller
-            // than a batch would never get on (KIP-74).
+            // The first partition with data returns at least one batch, or a consumer whose limit is smaller than a
+            // batch would never make progress (KIP-74).
             let is_first = reading.bytes == 0;
             let mut nearer = None;
             let result = match &found {
@@ -330,7 +331,8 @@ impl Waiting {
                     reading
                         .pending
                         .push((Arc::clone(partition), Condition::Warm(wanted.offset, bytes_max)));
-                    // This pass is not answered. The bytes count, so that no task reads beyond the fetch's limit.
+                    // This pass produces no response, but count the bytes so that the tasks do not read beyond the
+                    // fetch's limit.
                     reading.bytes += bytes_max;
                     continue;
                 }
@@ -367,8 +369,8 @@ impl Waiting {
                     reading.bytes += read.records.bytes;
                     reading.urgent |= read.divergence.is_some() || nearer.is_some();
                 }
-                // As in Kafka, an unknown partition is told of together with the others: a client with
-                // old metadata would ask for it again and again.
+                // As in Kafka, an unknown partition does not end the wait, or a client with stale metadata would fetch
+                // in a busy loop.
                 Err(refused) => reading.urgent |= found.is_ok() || !is_unknown(refused.error),
             }
             reading.results.push(PartitionResult {
@@ -391,7 +393,7 @@ impl Waiting {
         reading
     }
 
-    /// Returns whether a download has ended since the reading.
+    /// Registers the fetch for its downloads. Returns whether one has finished since the last read.
     fn register_downloads(&self, call: &mut Call<'_>, reading: &Reading, ticket: Ticket) -> bool {
         let mut has_ended = false;
         if !reading.answers_at_once(&self.limits) {
@@ -509,7 +511,7 @@ fn is_elsewhere(error_code: i16) -> bool {
         .any(|error| error.code() == error_code)
 }
 
-/// Whether there is no such partition as far as the reader may know.
+/// Whether the partition does not exist, or is hidden from this client.
 fn is_unknown(error: ErrorCode) -> bool {
     matches!(
         error,

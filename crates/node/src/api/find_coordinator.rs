@@ -1,6 +1,6 @@
 //! FindCoordinator: the broker that coordinates a group, a transactional id or the state of a share partition.
 //!
-//! The first request creates the topic in which these are kept, and is answered once that exists.
+//! The first request creates the coordinator's internal topic, and gets its response once the topic exists.
 
 use super::support::{controller_deadline, outcome};
 use crate::authorizer::{Operation, Resource};
@@ -14,11 +14,11 @@ use headwater_protocol::messages::find_coordinator::{
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, TopicId};
 
-/// First version that asks for several at once (KIP-699).
+/// First version with several keys in one request (KIP-699).
 const SEVERAL_FROM: i16 = 4;
 /// First version that knows share coordinators (KIP-932).
 const SHARE_FROM: i16 = 6;
-/// Kafka's numbers of what has a coordinator.
+/// Kafka's coordinator key types.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
 const SHARE: i8 = 2;
@@ -89,7 +89,7 @@ fn coordinator(call: &Call<'_>, key_type: i8, key: Str) -> Coordinator {
     }
 }
 
-/// The topic that holds a key, or the reason why the sender is not told of its coordinator.
+/// The internal topic that holds a key, or the error for an invalid or unauthorized request.
 fn topic_of(call: &Call<'_>, key_type: i8, key: &str) -> Result<&'static str, ErrorCode> {
     let (topic, resource, error) = match key_type {
         GROUP => (OFFSETS_TOPIC, Resource::Group(key), ErrorCode::GroupAuthorizationFailed),

@@ -1,4 +1,4 @@
-//! Heartbeat: a member of a classic group lives, and learns whether to join again.
+//! Heartbeat: a member of a classic group renews its session, and learns whether it must rejoin.
 
 use crate::authorizer::Operation;
 use crate::call::{Answer, Call};
@@ -12,7 +12,8 @@ pub(super) fn handle(call: &mut Call<'_>, request: HeartbeatRequest) -> Answer<H
     ask(call, Operation::Read, &group, Api::Heartbeat(request), answer)
 }
 
-/// As in Kafka, a member learns nothing of a coordinator that still loads: it could only come again.
+/// As in Kafka, a heartbeat succeeds while the coordinator is still loading, because the member could only retry
+/// anyway.
 fn answer(response: Response) -> Option<HeartbeatResponse> {
     let mut answer = answer_to!(Heartbeat)(response)?;
     if answer.error_code == ErrorCode::CoordinatorLoadInProgress.code() {

@@ -56,8 +56,8 @@ fn altered(resource: AlterConfigsResource) -> AlteredResource {
     }
 }
 
-/// A broker's loggers (KIP-412). There are none that can be set by name: DescribeConfigs lists none
-/// either, and the level of the broker's log is changed where it is configured.
+/// Validates a change to a broker's loggers (KIP-412). This broker has no named loggers, so DescribeConfigs lists none
+/// either. The log level is set in the broker's logging configuration.
 fn check_loggers(call: &Call<'_>, altered: &AlteredResource) -> Result<(), Refusal> {
     check_allowed(call, Operation::AlterConfigs, None, &altered.name)?;
     let changes = altered.changes.as_ref().map_err(Clone::clone)?;

@@ -16,10 +16,10 @@ use headwater_protocol::wire::Str;
 use headwater_transaction::{Change, Producer};
 use headwater_types::{ErrorCode, ProducerEpoch, ProducerId, Ticket};
 
-/// How long the controller may take to set a block of ids aside, in ms.
+/// How long the controller may take to allocate a block of ids, in ms.
 const BLOCK_WAIT_MS: i64 = 15_000;
 
-/// How long a request waits for the block that another one has asked for, in ms. That one may have gone.
+/// How long a request waits for a block that another request has asked for, in ms. That request may be gone.
 const OTHERS_BLOCK_WAIT_MS: i64 = 1_000;
 
 /// First version that knows PRODUCER_FENCED.
@@ -66,8 +66,8 @@ fn answer(
     })
 }
 
-/// Asks for a change that may need a new producer id. A coordinator cannot wait for one. So if it has refused for lack of
-/// an id, the request waits for the next block and asks again.
+/// Submits a change that may need a new producer id. The coordinator cannot wait for one, so if it rejects the change
+/// for lack of an id, the request waits for the next block and retries.
 pub(super) fn change_with_stock<T: 'static>(
     call: &mut Call<'_>,
     id: Str,
@@ -105,7 +105,7 @@ fn may_be_idempotent(call: &Call<'_>) -> bool {
     call.has_cluster_right(Operation::IdempotentWrite) || call.may_write_some_topic()
 }
 
-/// Draws an id. If there is none, this request is woken when there are some.
+/// Takes the next producer id. If none is left, this request is woken when a new block arrives.
 fn draw(call: &mut Call<'_>) -> Drawn {
     let ticket = call.ticket();
     let drawn = call.node.producer_ids.draw(|| ticket);

@@ -1,6 +1,6 @@
 //! JoinGroup: a member joins a classic group, or joins again for the next generation.
 //!
-//! The answer may take as long as the other members do to join.
+//! The response waits until the other members have joined.
 
 use crate::authorizer::Operation;
 use crate::call::{Answer, Call};

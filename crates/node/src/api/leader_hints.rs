@@ -20,7 +20,7 @@ impl LeaderHints {
         (image.leader.map_or(-1, |leader| leader.0), image.leader_epoch.0)
     }
 
-    /// The named leaders that live, with their addresses on the listener by which the client came.
+    /// The hinted leaders that are not fenced, with their addresses on the client's listener.
     pub fn endpoints<'a>(
         &'a self,
         call: &'a Call<'_>,

@@ -1,4 +1,4 @@
-//! LeaveGroup: members of a group go, or are taken out.
+//! LeaveGroup: members leave a group, or are removed from it.
 
 use crate::authorizer::Operation;
 use crate::call::{Answer, Call};
@@ -25,7 +25,7 @@ pub(super) fn handle(
     ask(call, Operation::Read, &group, Api::LeaveGroup(request), only_answer)
 }
 
-/// What became of the one member, where older clients look for it.
+/// Moves the single member's error to the top level, where older clients expect it.
 fn only_answer(response: Response) -> Option<LeaveGroupResponse> {
     let mut answer = answer_to!(LeaveGroup)(response)?;
     for member in std::mem::take(&mut answer.members) {

@@ -1,4 +1,4 @@
-//! ListConfigResources: what has configs (KIP-1142). Its version 0 is the older
+//! ListConfigResources: lists the resources that have configs (KIP-1142). Its version 0 is the older
 //! ListClientMetricsResources.
 
 use super::configs::BROKER_LOGGER;
@@ -56,8 +56,8 @@ pub(super) fn handle(
     })
 }
 
-/// The names of all resources of a kind: topics and brokers that exist, of others those for which
-/// something is set.
+/// The names of all resources of a kind: every topic and unfenced broker, and for other kinds those that have a config
+/// set.
 fn names(image: &Image, kind: i8) -> Vec<Str> {
     match kind {
         TOPIC => image.topics_by_name().map(|topic| Str::from(&*topic.name)).collect(),

@@ -21,7 +21,7 @@ fn listed(call: &Call<'_>, responses: Vec<Response>) -> ListGroupsResponse {
     for answer in responses.into_iter().filter_map(answer_to!(ListGroups)) {
         match ErrorCode::from_code(answer.error_code) {
             Some(ErrorCode::None) => all.groups.extend(answer.groups),
-            // Another broker lists them by now.
+            // The partition has moved, so another broker lists its groups.
             Some(ErrorCode::NotCoordinator) => {}
             _ => {
                 return ListGroupsResponse {

@@ -1,6 +1,6 @@
-//! ListOffsets: the offset at a timestamp, and the special ones.
+//! ListOffsets: the offset at a timestamp, or a special offset such as the earliest or latest.
 //!
-//! An answer that depends on the high watermark waits for this broker's own sync first: see `own_sync.rs`.
+//! A response that depends on the high watermark first waits for this broker's own sync: see `own_sync.rs`.
 
 mod remote;
 
@@ -21,16 +21,16 @@ use remote::{Search, Searching};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// The isolation level of those who see committed transactions only.
+/// The isolation level of consumers that read only committed transactions.
 const READ_COMMITTED: i8 = 1;
-/// First version that carries the epoch of what was found.
+/// First version that returns the leader epoch of the offset.
 const SAYS_EPOCH_FROM: i16 = 4;
-/// First version whose clients know OFFSET_NOT_AVAILABLE. Older ones ask again after another error.
+/// First version whose clients know OFFSET_NOT_AVAILABLE. Older ones get another error that they retry.
 const KNOWS_NOT_AVAILABLE_FROM: i16 = 5;
 /// The replica id of consumers.
 const CONSUMER: i32 = -1;
 
-/// How far the sender may see.
+/// The end of the log that is visible to the sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Isolation {
     /// A consumer that reads committed transactions only.
@@ -47,17 +47,17 @@ enum Target {
     Latest,
     Earliest,
     MaxTimestamp,
-    /// The first that is on this broker's disk.
+    /// The first offset on this broker's disk.
     EarliestLocal,
-    /// The last that is in tiered storage.
+    /// The last offset in tiered storage.
     LatestTiered,
-    /// The first that is still to be copied to tiered storage.
+    /// The first offset that is not yet uploaded to tiered storage.
     EarliestPendingUpload,
     AtOrAfter(i64),
 }
 
 impl Target {
-    /// `None` where the request's version does not know it yet.
+    /// Returns `None` if the request's version does not support this special timestamp.
     fn parse(timestamp: i64, api_version: i16) -> Option<Self> {
         let (target, since) = match timestamp {
             -1 => (Target::Latest, 1),
@@ -72,7 +72,7 @@ impl Target {
         (api_version >= since).then_some(target)
     }
 
-    /// Whether what is found depends on what is committed.
+    /// Whether the result depends on the high watermark.
     fn looks_at_end(self) -> bool {
         matches!(self, Self::Latest | Self::MaxTimestamp | Self::AtOrAfter(_))
     }
@@ -125,7 +125,7 @@ fn once_synced(call: &mut Call<'_>, request: ListOffsetsRequest) -> Answer<ListO
     after_own_sync(call, lagging, wait_ms, move |call| answer(call, request))
 }
 
-/// The partitions whose end is asked for and is about to move.
+/// The partitions whose result depends on a high watermark that waits for this broker's own sync.
 fn lagging(call: &Call<'_>, request: &ListOffsetsRequest) -> Vec<(Arc<Partition>, EndOffset)> {
     to_wait_for(call, request, |partition, target| {
         target.looks_at_end().then(|| partition.own_lag())?.map(|lag| lag.log_end)
@@ -205,7 +205,7 @@ fn target_of(call: &Call<'_>, asked: &ListOffsetsPartition) -> Result<Target, Er
     Target::parse(asked.timestamp, call.api_version).ok_or(ErrorCode::UnsupportedVersion)
 }
 
-/// `None` if it has to wait for the remote tier. Then `ticket` is woken when it is worth another try.
+/// Returns `None` if the lookup must wait for the remote tier. `ticket` is then woken when it should retry.
 fn find_in(
     call: &Call<'_>,
     partition: &Partition,
@@ -227,7 +227,7 @@ fn find_in(
         Err(SearchError::Failed(error)) => return Err(code_of(&error)),
     };
     let is_answer = target != Target::Latest && found.offset >= 0;
-    // An earlier leader may have told of a later end, and no end may go back (KIP-207).
+    // An earlier leader may have reported a higher end offset, and the end must never move back (KIP-207).
     if is_end_unknown && target.looks_at_end() && !is_answer {
         return Err(match call.api_version >= KNOWS_NOT_AVAILABLE_FROM {
             true => ErrorCode::OffsetNotAvailable,
@@ -248,7 +248,8 @@ fn look_up(
         Isolation::HighWatermark => view.ends.high_watermark,
         Isolation::LogEnd => view.ends.log_end,
     };
-    // A consumer would take the source's next batches for older than its position.
+    // On a mirrored partition, report the log's epoch. With our higher leader epoch, a consumer would treat the
+    // source's next batches as older than its position.
     let epoch = match view.is_read_only {
         true => view.log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
         false => view.epoch,
@@ -266,7 +267,7 @@ fn look_up(
         Target::EarliestPendingUpload => {
             view.manifest()?.map(|manifest| at(manifest.end().next().max(view.ends.log_start)))
         }
-        // Like Kafka, which names nothing rather than the largest of what may be seen.
+        // As in Kafka, return nothing if that record is not visible yet, rather than the largest visible timestamp.
         Target::MaxTimestamp => {
             view.max_timestamp(ticket)?.filter(|at| visible_end.covers(at.offset)).map(Found::from)
         }

@@ -1,7 +1,7 @@
-//! ListPartitionReassignments: partitions on their way between brokers (KIP-455).
+//! ListPartitionReassignments: the reassignments in progress (KIP-455).
 //!
-//! Tools take a partition that is not listed for one that has arrived. So the broker first catches up with the
-//! controller, because another broker may just have begun the reassignment.
+//! Tools treat an unlisted partition as fully reassigned. So the broker first catches up with the controller, because
+//! another broker may just have begun the reassignment.
 
 use super::support::{CLUSTER_NOT_ALLOWED, outcome, refusal_at_once, refusal_of};
 use crate::authorizer::Operation;
@@ -28,7 +28,7 @@ pub(super) fn handle(
     if let Some((error, message)) = refusal {
         return Answer::Now(request.refused(error, message));
     }
-    // This command changes nothing. Its answer comes when this broker has all earlier decisions.
+    // This command changes nothing. It completes once this broker has applied all earlier metadata changes.
     let nothing =
         ReassignPartitions { partitions: Vec::new(), allow_replication_factor_change: false };
     call.command(Command::ReassignPartitions(nothing));

@@ -23,7 +23,7 @@ pub(super) fn unregister_broker(
     })
 }
 
-/// The request's listeners are not used: the controller has told its endpoint when it began to observe.
+/// The request's listeners are ignored, because the new voter reported its endpoint when it joined as an observer.
 pub(super) fn add_voter(
     call: &mut Call<'_>,
     request: AddRaftVoterRequest,

@@ -24,11 +24,12 @@ const SAYS_AUTO_CREATE_FROM: i16 = 4;
 const IDS_WORK_FROM: i16 = 12;
 /// Versions that can carry the cluster's authorized operations.
 const CLUSTER_OPERATIONS: std::ops::RangeInclusive<i16> = 8..=10;
-/// "Not asked for", as Kafka says it.
+/// Kafka's value for omitted authorized operations.
 const OPERATIONS_NOT_ASKED: i32 = i32::MIN;
 
 pub(super) fn handle(call: &mut Call<'_>, request: MetadataRequest) -> Answer<MetadataResponse> {
-    // This broker may name itself as a leader that it no longer is. Only a closed connection makes a client ask another.
+    // With stale metadata this broker may wrongly name itself as a leader. Only a closed connection makes a client ask
+    // another broker.
     if call.node.is_left_behind() {
         return Answer::Close;
     }
@@ -46,7 +47,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: MetadataRequest) -> Answer<Me
             let mut seen = BTreeSet::new();
             let topics = named
                 .iter()
-                // A topic named again is told of once, as in Kafka.
+                // As in Kafka, a repeated topic is described only once.
                 .filter(|topic| seen.insert((topic.name.clone(), topic.topic_id)))
                 .map(|topic| requested_topic(call, &request, topic, &mut missing))
                 .collect();
@@ -66,7 +67,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: MetadataRequest) -> Answer<Me
     Answer::Now(response)
 }
 
-/// The part of the response that names the brokers, as seen through the listener asked.
+/// The part of the response that lists the brokers, with their addresses on the client's listener.
 fn brokers_only(call: &Call<'_>) -> MetadataResponse {
     let listed = listed_brokers(call);
     let controller_id = controller_among(call, &listed);
@@ -80,8 +81,8 @@ fn brokers_only(call: &Call<'_>) -> MetadataResponse {
     MetadataResponse { controller_id, brokers: brokers.collect(), ..MetadataResponse::default() }
 }
 
-/// The brokers that a client is told of: the active ones. If there is none, this broker names itself, because librdkafka
-/// forgets every broker that an answer lacks, also its bootstrap servers.
+/// The brokers to list: the active ones. If there are none, this broker lists itself, because librdkafka forgets every
+/// broker that a response omits, including its bootstrap servers.
 fn listed_brokers<'a>(call: &'a Call<'_>) -> Vec<(&'a Arc<BrokerImage>, &'a Endpoint)> {
     let image = &call.view.image;
     let reached =
@@ -94,8 +95,8 @@ fn listed_brokers<'a>(call: &'a Call<'_>) -> Vec<(&'a Arc<BrokerImage>, &'a Endp
     listed
 }
 
-/// The broker that clients take for the controller. Any will do, because each forwards to the active controller. It
-/// must be one of the brokers in the same answer: librdkafka waits for it and does not ask again.
+/// The broker to advertise as the controller. Any will do, because each forwards to the active controller. It must be
+/// listed in the same response, or librdkafka waits for it without asking again.
 pub(super) fn controller_of(call: &Call<'_>) -> i32 {
     controller_among(call, &listed_brokers(call))
 }
@@ -113,12 +114,12 @@ fn ids_are_misplaced(api_version: i16, topics: &[MetadataRequestTopic]) -> bool 
     })
 }
 
-/// Each topic with the error, and nothing else, as Kafka answers a request that makes no sense.
+/// Kafka's response to an invalid request: each topic with the error, and nothing else.
 fn refused_altogether(named: &[MetadataRequestTopic]) -> MetadataResponse {
     let error_code = ErrorCode::InvalidRequest.code();
     let topics = named.iter().take(ANSWERED_MAX).map(|topic| MetadataResponseTopic {
         error_code,
-        // Versions below 12 cannot say null.
+        // The name is not nullable before version 12.
         name: Some(topic.name.clone().unwrap_or(Str::from_static(""))),
         topic_id: topic.topic_id,
         topic_authorized_operations: OPERATIONS_NOT_ASKED,
@@ -150,7 +151,7 @@ fn requested_topic(
         topic_authorized_operations: OPERATIONS_NOT_ASKED,
         ..MetadataResponseTopic::default()
     };
-    // The id decides wherever there is one: Java's consumer sends an empty name with it.
+    // The id takes precedence if there is one, because Java's consumer sends an empty name with it.
     let name = asked.name.as_ref().filter(|_| asked.topic_id.is_zero());
     let Some(name) = name else {
         return match call.view.image.topic(asked.topic_id) {

@@ -26,7 +26,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, LeaderEpoch, PartitionIndex, Ticket, TopicPartition};
 use std::collections::BTreeSet;
 
-/// Characters of a finding or an error that a response holds. They may quote the source.
+/// The maximum length of a finding or an error in a response, because they may quote the source cluster.
 const TEXT_CHARS_MAX: usize = 2_000;
 
 type Handled = Result<Answer<MirrorResponse>, CommandError>;
@@ -111,7 +111,7 @@ fn submit(
 struct Probing {
     action: i8,
     name: String,
-    /// Those of the request.
+    /// The settings from the request.
     settings: MirrorSettings,
     deadline_ms: Option<u64>,
 }
@@ -254,7 +254,8 @@ fn describe_mirror(call: &Call<'_>, mirror: &Mirror) -> DescribedMirror {
     }
 }
 
-/// Only an open log has progress, so this opens none.
+/// The mirroring progress of a partition that this broker leads. It opens no log, because only an open log has
+/// progress.
 fn led_partition(
     call: &Call<'_>,
     entry: &MirrorTopic,
@@ -274,12 +275,12 @@ fn led_partition(
     })
 }
 
-/// Services ask this at each start, also for topics that they lack rights on. So it is not audited.
+/// This is not audited, because services send it at every start, even for topics that they have no permission for.
 fn describe_topics(call: &Call<'_>, names: &[Str]) -> Vec<DescribedMirror> {
     let image = &call.view.image;
     let mut names: BTreeSet<&str> = names.iter().map(|name| &**name).collect();
     let mut most = names.len();
-    // A request without names asks whether there is any.
+    // A request without names asks whether any mirrored topic exists.
     if names.is_empty() {
         names.extend(image.mirror_entries().map(|entry| entry.name.as_str()));
         most = 1;

@@ -1,8 +1,7 @@
 //! The API table: every request this broker answers, in one place. Start reading here.
 //!
-//! An API stands in the table when it works, or when Kafka answers it although the feature behind it is
-//! off. Each has one handler file that reads from top to
-//! bottom: parse, authorise, route, act, answer.
+//! An API is in the table if it is implemented, or if Kafka responds to it even with its feature turned off. Each has
+//! one handler file that reads from top to bottom: parse, authorise, route, act, respond.
 
 mod acls;
 mod add_partitions_to_txn;
@@ -80,19 +79,19 @@ use headwater_protocol::{ApiKey, Request};
 
 /// One row of the table.
 pub(crate) struct Api {
-    /// Which API.
+    /// The API key.
     pub key: ApiKey,
     /// The versions that ApiVersions offers.
     pub advertised: (i16, i16),
-    /// The lowest version that is really answered. Below it the connection is closed, as in Kafka:
-    /// Produce is offered from version 0 on only because librdkafka before 2.11.1 takes the range for
-    /// a list of features, and stops compressing when it does not begin at 0.
+    /// The lowest version that is actually served. A lower one closes the connection, as in Kafka. Produce is
+    /// advertised from version 0 only because librdkafka before 2.11.1 derives features from the range, and stops
+    /// compressing if it does not begin at 0.
     pub served_from: i16,
     /// Decodes, handles and encodes.
     pub handler: fn(&mut Call<'_>, &mut Reader) -> Result<Step, DecodeError>,
 }
 
-/// A row whose versions are all that the codec knows.
+/// Builds a row that serves every version that the codec supports.
 macro_rules! api {
     ($module:ident :: $request:ident => $handler:path) => {
         api!($module::$request, advertised from *messages::$module::$request::VERSIONS.start() => $handler)
@@ -113,7 +112,7 @@ macro_rules! api {
     };
 }
 
-/// Every API that works, by key.
+/// Every supported API, ordered by key.
 pub(crate) static TABLE: &[Api] = &[
     api!(produce::ProduceRequest, advertised from 0 => produce::handle),
     api!(fetch::FetchRequest => fetch::handle),
@@ -223,11 +222,11 @@ pub(crate) static TABLE: &[Api] = &[
     api!(tier::TierRequest => tier::handle),
 ];
 
-/// The row for a request with its number, if its API works and its version is answered.
+/// The table index and row for a request, if its API and version are served.
 pub(crate) fn find(api_key: i16, api_version: i16) -> Option<(usize, &'static Api)> {
     let (row, api) = TABLE.iter().enumerate().find(|(_, api)| api.key.code() == api_key)?;
     let known = (api.served_from..=api.advertised.1).contains(&api_version);
-    // Which versions of ApiVersions a broker knows is told by its answer, whatever was asked.
+    // ApiVersions accepts any version, because its response lists the supported ones.
     (known || api.key == ApiKey::ApiVersions).then_some((row, api))
 }
 

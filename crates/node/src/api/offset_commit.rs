@@ -1,4 +1,4 @@
-//! OffsetCommit: a group has come so far.
+//! OffsetCommit: stores a group's offsets.
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
@@ -32,9 +32,10 @@ pub(super) fn handle(
     let timeout_ms = call.view.settings.offsets_commit_timeout_ms;
     let deadline_ms = Some(call.now.deadline_after(timeout_ms.into()));
     let api = Api::OffsetCommit(request);
-    // A consumer may commit after each record without waiting: one sync confirms many commits.
+    // Let the connection's next commits overlap with this one. A consumer may commit asynchronously after each record,
+    // and one sync then covers many commits.
     call.let_pass(ApiKey::OffsetCommit);
-    // It may have been committed all the same.
+    // Keep a copy for the error response after a timeout. The offsets may still be committed then.
     let asked = api.clone();
     ask_until(call, deadline_ms, [(partition, api)].into(), move |_, responses| {
         let answer = responses.into_iter().next();
@@ -45,7 +46,7 @@ pub(super) fn handle(
     })
 }
 
-/// The part of a topic that can be committed, with both its name and its id. The rest is refused.
+/// The part of a topic that can be committed, with both its name and its id. Errors for the rest go into `refused`.
 pub(super) fn known(
     call: &Call<'_>,
     mut topic: OffsetCommitRequestTopic,

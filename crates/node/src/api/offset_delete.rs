@@ -1,4 +1,4 @@
-//! OffsetDelete: a group forgets how far it has come in some partitions.
+//! OffsetDelete: deletes a group's committed offsets for some partitions.
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
@@ -26,11 +26,11 @@ pub(super) fn handle(
         }
         None => true,
     });
-    // The group is asked even where no topic is left: whether it exists comes first.
+    // Ask the coordinator even if no topic is left, because the error for a missing group takes precedence.
     let partition = call.group_partition(&request.group_id);
     ask_each(call, [(partition, Api::OffsetDelete(request))].into(), move |_, responses| {
         let mut answer = responses.into_iter().find_map(answer_to!(OffsetDelete))?;
-        // What is wrong with the group is wrong with all of it.
+        // A group-level error covers the whole request, so add topic errors only without one.
         if answer.error_code == ErrorCode::None.code() {
             answer.topics.extend(refused);
         }

@@ -1,7 +1,7 @@
-//! OffsetFetch: how far groups have come.
+//! OffsetFetch: returns the committed offsets of groups.
 //!
-//! Groups are asked in the form of versions 8 and later, which name any number of them; a request of
-//! an older version is put into that form, and its answer taken out of it.
+//! The coordinator uses the multi-group layout of version 8 and later. An older request is converted to that layout,
+//! and its response is converted back.
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
@@ -21,11 +21,11 @@ use std::collections::{BTreeMap, BTreeSet};
 const GROUPS_FROM: i16 = 8;
 /// First version that names topics by id alone.
 const BY_ID_FROM: i16 = 10;
-/// First version that can say what is wrong with a group as a whole.
+/// First version with a group-level error code.
 const GROUP_ERROR_FROM: i16 = 2;
 
-/// Partitions, and groups, that one request may name: each is answered with many times the bytes that
-/// naming it takes.
+/// The maximum number of partitions, and of groups, in one request. Each takes many times more bytes in the response
+/// than in the request.
 const ANSWERED_MAX: usize = 1_000_000;
 
 pub(super) fn handle(
@@ -37,14 +37,15 @@ pub(super) fn handle(
         false => vec![only_group(&mut request)],
     };
     let groups = each_once(groups);
-    // Told what is wrong nowhere, a client would take it that nothing was committed, and begin anew.
+    // Old versions need a group's error on each partition. Otherwise the client would assume that nothing was
+    // committed, and reset its position.
     let asked_at_first = match groups.first() {
         Some(group) if call.api_version < GROUP_ERROR_FROM => group.topics.clone(),
         Some(_) | None => None,
     };
     let mut room = ANSWERED_MAX;
     let mut told = Vec::new();
-    // What is known already of the topics of the groups that are asked.
+    // The topics that were already rejected, for each group that goes to the coordinator.
     let mut refused: BTreeMap<Str, Vec<OffsetFetchResponseTopics>> = BTreeMap::new();
     let mut asked: BTreeMap<i32, Vec<OffsetFetchRequestGroup>> = BTreeMap::new();
     for mut group in groups.into_iter().take(ANSWERED_MAX) {
@@ -83,7 +84,7 @@ pub(super) fn handle(
         for answer in responses.into_iter().filter_map(answer_to!(OffsetFetch)) {
             for mut group in answer.groups {
                 if group.error_code == ErrorCode::None.code() {
-                    // A topic that is gone has no id to be told by.
+                    // Omit a deleted topic in versions that identify topics by id, because it has none.
                     let is_told = |id: TopicId| call.api_version < BY_ID_FROM || !id.is_zero();
                     group.topics.retain(|topic| {
                         is_told(topic.topic_id)
@@ -107,8 +108,8 @@ pub(super) fn handle(
     })
 }
 
-/// Every group with every offset that is asked for, once. Kafka answers as often as it is asked, which
-/// lets a small request demand a giant answer; clients look things up in it and cannot tell.
+/// Deduplicates the requested groups and partitions. Kafka responds to every duplicate, which lets a small request
+/// cause a huge response. Clients look results up by key, so they see no difference.
 fn each_once(groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGroup> {
     let mut all: BTreeMap<Str, OffsetFetchRequestGroup> = BTreeMap::new();
     for group in groups {
@@ -118,7 +119,7 @@ fn each_once(groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGrou
             }
             Entry::Occupied(mut first) => match (&mut first.get_mut().topics, group.topics) {
                 (Some(topics), Some(more)) => topics.extend(more),
-                // Without topics it is asked for all that there are.
+                // A missing topic list means all topics.
                 (topics, _) => *topics = None,
             },
         }
@@ -138,7 +139,7 @@ fn each_once(groups: Vec<OffsetFetchRequestGroup>) -> Vec<OffsetFetchRequestGrou
     groups
 }
 
-/// A topic with both its name and its id, if the sender may know of it.
+/// Resolves a topic's name and id, if the sender may describe it. Otherwise its error goes into `refused`.
 fn known(
     call: &Call<'_>,
     mut topic: OffsetFetchRequestTopics,
@@ -154,7 +155,7 @@ fn known(
             None => Some(ErrorCode::UnknownTopicId),
         }
     } else {
-        // Offsets may be asked for that were committed for a topic that is gone.
+        // A client may fetch the offsets of a deleted topic.
         topic.topic_id = image.topic_id(&topic.name).unwrap_or_default();
         None
     };
@@ -165,7 +166,7 @@ fn known(
     None
 }
 
-/// No offset for any partition that was asked for, and why.
+/// A topic result with this error and no offset for each requested partition.
 fn refused_topic(topic: OffsetFetchRequestTopics, error_code: i16) -> OffsetFetchResponseTopics {
     let partition = |partition_index: &i32| OffsetFetchResponsePartitions {
         partition_index: *partition_index,
@@ -200,7 +201,7 @@ fn only_group(request: &mut OffsetFetchRequest) -> OffsetFetchRequestGroup {
     }
 }
 
-/// What is said of one group, as older clients read it.
+/// Converts one group's result to the layout of older versions.
 fn only_answer(api_version: i16, group: OffsetFetchResponseGroup) -> OffsetFetchResponse {
     let partition = |one: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
         partition_index: one.partition_index,

@@ -1,5 +1,5 @@
-//! OffsetForLeaderEpoch: where a leader's epoch ends, by which consumers and followers find out
-//! whether their log has left the leader's (KIP-101, KIP-320).
+//! OffsetForLeaderEpoch: the end offset of a leader epoch. Consumers and followers use it to detect divergence from the
+//! leader's log (KIP-101, KIP-320).
 
 use super::opening::once_open;
 use crate::authorizer::{Operation, Resource};
@@ -12,9 +12,10 @@ use headwater_protocol::messages::offset_for_leader_epoch::{
 };
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch};
 
-/// "Nothing is known of that epoch", as Kafka says it.
+/// Kafka's result for an unknown epoch.
 const UNKNOWN: (LeaderEpoch, EndOffset) = (LeaderEpoch::NONE, EndOffset(-1));
-/// Partitions in one answer; a request for more is refused. As many as one broker may lead.
+/// The maximum number of partitions in one request, which is as many as one broker may lead. A larger request is
+/// rejected.
 const PARTITIONS_ANSWERED_MAX: usize = 200_000;
 
 pub(super) fn handle(
@@ -38,7 +39,7 @@ fn answer(
     let asked: usize = request.topics.iter().map(|topic| topic.partitions.len()).sum();
     let too_many = asked > PARTITIONS_ANSWERED_MAX;
     let mut room = PARTITIONS_ANSWERED_MAX;
-    // Followers ask as part of the cluster, consumers as readers.
+    // Followers are authorized on the cluster, and consumers on each topic.
     let is_broker = call.has_cluster_right(Operation::ClusterAction);
     let is_follower = request.replica_id >= 0;
     let topics = request.topics.into_iter().take(PARTITIONS_ANSWERED_MAX).map(|topic| {
@@ -95,11 +96,12 @@ fn find(
             (view.epoch, end)
         })
         .map_err(|error| code_of(&error))?;
-    // A consumer resets its position if its epoch is unknown.
+    // A possibly deposed leader must not report a newer epoch as unknown, because the consumer would reset its
+    // position.
     if asked > own && partition.may_be_replaced(call.now) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    // Damage or a missing manifest may hide the epoch, and the consumer would go back. It retries after this error.
+    // Damage or a missing manifest may hide the epoch. Return a retriable error, so that the consumer does not rewind.
     end.ok_or(ErrorCode::KafkaStorageError)
 }
 
@@ -112,9 +114,9 @@ fn end_of(view: &LogView<'_>, asked: LeaderEpoch) -> (LeaderEpoch, EndOffset) {
         return UNKNOWN;
     }
     match view.log.latest_epoch() {
-        // The consumer has it from a mirror's source, where it may have begun without records.
+        // The consumer got this epoch from a mirror's source, where it may have begun without records.
         latest if view.is_read_only && Some(asked) > latest => (asked, view.ends.log_end),
-        // This leader has appended nothing yet, so what is there is its predecessors'.
+        // This leader has appended nothing yet, so all records are from earlier leaders.
         Some(latest) if asked >= latest => (latest, view.ends.log_end),
         _ => view.log.epoch_end(asked).map_or(UNKNOWN, |known| (known.epoch, known.end)),
     }

@@ -1,15 +1,15 @@
-//! Waiting until logs that were not touched since the start are open.
+//! Lets a request wait for logs that have not been opened since startup.
 //!
-//! After a crash that may take seconds a log. A handler says which partitions it is about to touch;
-//! where one of them needs it, the request waits, and the worker goes on with others.
+//! After a crash, opening may take seconds per log. A handler names the partitions that it is about to use. If one must
+//! be opened first, the request waits while the worker handles other requests.
 
 use crate::call::{Answer, Call};
 use crate::partition::Partition;
 use crate::waiting::{Condition, wait_for};
 use std::sync::Arc;
 
-/// How long a request waits at most, in ms. Afterwards it is handled all the same, and told of what
-/// is not open yet that it should come again. Clients wait 30 s and more for an answer.
+/// The longest wait, in ms. After it the request is handled anyway, and partitions that are not open yet get a
+/// retriable error. Clients wait 30 s or more for a response.
 pub(super) const OPEN_WAIT_MAX_MS: i64 = 15_000;
 
 /// Handles a request once none of these partitions needs to be opened any more.

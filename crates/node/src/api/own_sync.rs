@@ -1,9 +1,9 @@
-//! Waiting for this broker's own sync, where an answer depends on what is committed.
+//! Lets a request wait for this broker's own sync, if its response depends on the high watermark.
 //!
-//! A producer with acks=1 is answered when its records are written, before they are synced. On a
-//! single replica Apache Kafka moves the high watermark in the same moment, so a client that asks right
-//! afterwards where the log ends (or has everything in it deleted) may count on being told of those
-//! records. With `durability=fsync` they are committed a sync later, and a request in between waits for it.
+//! A producer with acks=1 gets its response when its records are written, before they are synced. With a single
+//! replica, Apache Kafka advances the high watermark at the same moment. So a client that then asks for the end offset,
+//! or deletes all records, may expect those records to be included. With `durability=fsync` they are committed one sync
+//! later, so a request in between waits for that sync.
 
 use crate::call::{Answer, Call};
 use crate::partition::Partition;
@@ -11,11 +11,11 @@ use crate::waiting::{Condition, wait_for};
 use headwater_types::EndOffset;
 use std::sync::Arc;
 
-/// How long a request waits at most, in ms, before it is answered with what there is: far longer than
-/// a sync takes, far shorter than clients wait for an answer.
+/// The longest wait before the broker responds with the current state, in ms. It is far longer than a sync, and far
+/// shorter than clients' timeouts.
 pub(super) const OWN_SYNC_WAIT_MAX_MS: i64 = 5_000;
 
-/// A partition, and the end of its log when it was asked about.
+/// A partition, and its log end offset at the time of the request.
 type Lagging = (Arc<Partition>, EndOffset);
 
 /// Handles a request once everything that was written to `lagging` by now is committed, or once

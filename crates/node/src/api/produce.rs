@@ -31,19 +31,19 @@ use std::sync::Arc;
 
 /// First version that names topics by id alone.
 pub(super) const BY_ID_FROM: i16 = 13;
-/// First version whose errors carry the leader that should have been asked (KIP-951).
+/// First version whose errors name the current leader (KIP-951).
 const NAMES_LEADER_FROM: i16 = 10;
 /// The client id with which Kafka's own tools write to internal topics.
 const ADMIN_CLIENT_ID: &str = "__admin_client";
 
-/// How many replicas must have the records before the answer.
+/// How many replicas must have the records before the response.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Acks {
-    /// The client does not even wait for an answer.
+    /// The client expects no response.
     None,
     /// The leader has appended.
     Leader,
-    /// Everyone in sync has them.
+    /// All in-sync replicas have the records.
     All,
 }
 
@@ -58,10 +58,10 @@ impl Acks {
     }
 }
 
-/// The terms for all partitions of a request.
+/// The settings and check results shared by all partitions of a request.
 struct Terms {
     acks: Option<Acks>,
-    /// Why nothing of the request is appended.
+    /// The error that rejects the whole request, if any.
     refusal: Option<ErrorCode>,
     bounds: ProduceBounds,
     verified: Verified,
@@ -94,7 +94,7 @@ impl Terms {
     }
 }
 
-/// The header of a partition's batch, before anything of it is checked.
+/// The header of a partition's batch, without any validation.
 pub(super) fn header_of(data: &PartitionProduceData) -> Option<BatchHeader> {
     match data.records.as_ref()?.parts.first()? {
         RecordsPart::Memory(bytes) => BatchHeader::parse(bytes).ok(),
@@ -159,7 +159,7 @@ fn append(
         produce_topic(call, &mut terms, topic, &mut waiting);
     }
     if terms.acks == Some(Acks::None) {
-        // There is no answer in which to tell of an error, so the connection tells it.
+        // With acks=0 there is no response, so closing the connection signals an error.
         return if waiting.has_error() { Answer::Close } else { Answer::Silent };
     }
     if waiting.pending.is_empty() {
@@ -172,7 +172,7 @@ fn append(
     if waiting.settle() {
         return Answer::Now(waiting.answer(call));
     }
-    // The records have their places, so that others may follow them.
+    // The records have their offsets, so the connection's next Produce requests may start.
     call.let_pass(ApiKey::Produce);
     call.waits_for_sync = waiting.pending.iter().any(|pending| pending.partition.commits_by_sync());
     let deadline_ms = Some(call.now.deadline_after(i64::from(request.timeout_ms)));
@@ -213,7 +213,7 @@ fn produce_topic(
         }
     }
     waiting.topics.push(TopicProduceResponse {
-        // A copy: while the answer waits, a slice would keep the whole frame.
+        // Copy the name, because a slice would keep the whole frame alive while the response waits.
         name: Str::from(&*data.name),
         topic_id: data.topic_id,
         partition_responses: responses,
@@ -221,7 +221,7 @@ fn produce_topic(
     });
 }
 
-/// Why nothing of a topic can be produced to.
+/// The error that rejects all partitions of a topic, if any.
 fn refusal_of_topic(
     call: &Call<'_>,
     terms: &Terms,
@@ -249,7 +249,7 @@ fn refusal_of_topic(
     terms.refusal.or_else(|| is_closed.then_some(ErrorCode::InvalidTopicException))
 }
 
-/// An error and what there is to say about it.
+/// A partition's error code, with its details.
 pub(super) struct Refused {
     pub error: ErrorCode,
     pub message: Option<String>,
@@ -274,7 +274,7 @@ impl From<ErrorCode> for Refused {
     }
 }
 
-/// Appends a batch, unless it would overtake one that was just refused: see [`crate::refused_batches`].
+/// Appends a batch, unless it would overtake one that was just rejected: see [`crate::refused_batches`].
 fn produce_in_order(
     call: &mut Call<'_>,
     terms: &mut Terms,
@@ -313,7 +313,7 @@ fn produce_partition(
         return Err(refused_by_mirror(entry));
     }
     if terms.bounds.is_spent() {
-        // Clients send the batch again after this error, and its next request has bounds of its own.
+        // Clients retry the batch after this error, and the new request has fresh limits.
         let message = format!(
             "the batches before it in this request decompress to {DECOMPRESSED_BYTES_MAX} bytes or more"
         );
@@ -404,11 +404,11 @@ fn refused_response(index: i32, refused: Refused) -> PartitionProduceResponse {
 struct Pending {
     partition: Arc<Partition>,
     promise: Promise,
-    /// Where its part of the answer is: topic, partition.
+    /// Its topic index and partition index in the response.
     place: (usize, usize),
 }
 
-/// A produce whose answer is written already, but for what may still go wrong.
+/// A Produce request that waits for its commits. Its response is already built, and changes only if a partition fails.
 #[derive(Default)]
 struct Waiting {
     topics: Vec<TopicProduceResponse>,
@@ -435,9 +435,9 @@ impl Waiting {
         }
     }
 
-    /// Looks which partitions are committed by now; true when none is pending any more. Once the request
-    /// is late, no partition waits for other replicas. The leader's own sync is waited for all the same,
-    /// because the records stay, and a producer that is told of a timeout sends them again.
+    /// Checks which partitions have committed, and returns true if none is pending. After the request's timeout, no
+    /// partition waits for other replicas. The request still waits for the leader's own sync, because the records stay
+    /// in the log, and a timeout would make the producer send them again.
     fn settle(&mut self) -> bool {
         for pending in std::mem::take(&mut self.pending) {
             match pending.partition.is_kept(pending.promise) {
@@ -489,12 +489,14 @@ impl Parked for Waiting {
     type Response = ProduceResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<ProduceResponse> {
-        // The deadline wakes the request once. A slow replica may join the in-sync set after that.
+        // Remember the timeout, because the deadline wakes the request only once, and a slow replica may join the ISR
+        // after that.
         self.late |= matches!(wake, Wake::Deadline);
         if self.settle() {
             return Progress::Done(self.answer(call));
         }
-        // The request is on no list any more. Before the second look: what comes after it wakes the request again.
+        // The request is no longer registered as a waiter. Register before checking again, so that a commit in between
+        // still wakes it.
         if let Some(ticket) = call.ticket() {
             for pending in &self.pending {
                 pending.partition.keep_waiting_for_commit(pending.promise.end(), ticket);

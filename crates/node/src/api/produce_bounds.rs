@@ -6,16 +6,16 @@ use headwater_protocol::messages::produce::{BatchIndexAndErrorMessage, ProduceRe
 use headwater_protocol::records::decompressed_bytes;
 use headwater_protocol::wire::Str;
 
-/// Once the batches of a request have decompressed to so many bytes, the broker takes no more of them.
-/// The log bounds the batch that passes this.
+/// Once a request's batches have decompressed to this many bytes, the broker accepts no more of them. The log limits
+/// the size of the batch that crosses this.
 pub(super) const DECOMPRESSED_BYTES_MAX: u64 = 256 << 20;
 
-/// How many single records a response names.
+/// The maximum number of per-record errors in a response.
 pub(super) const RECORD_ERRORS_MAX: usize = 1000;
 
-/// What a request has used of its bounds.
+/// Tracks how much of its limits a request has used.
 pub(super) struct ProduceBounds {
-    /// What this thread had decompressed when the request began.
+    /// This thread's count of decompressed bytes when the request began.
     decompressed_before: u64,
     record_errors_left: usize,
 }
@@ -30,7 +30,7 @@ impl ProduceBounds {
         decompressed_bytes().wrapping_sub(self.decompressed_before) >= DECOMPRESSED_BYTES_MAX
     }
 
-    /// Names the records that were refused, as long as the response has room for them.
+    /// The errors of the rejected records, as many as the response still has room for.
     pub fn record_errors(&mut self, problems: &[RecordProblem]) -> Vec<BatchIndexAndErrorMessage> {
         let named =
             problems.iter().take(self.record_errors_left).map(|record| BatchIndexAndErrorMessage {

@@ -1,7 +1,7 @@
 //! The batches of a Produce for topics with schema validation. See [`crate::schemas`].
 //!
-//! They are judged before anything of the request is appended. Later requests of the connection wait meanwhile, so that
-//! sequences keep their order.
+//! They are validated before any batch of the request is appended. The connection's later requests wait meanwhile, so
+//! that sequence numbers stay in order.
 
 use super::produce::{Refused, held_partitions, one_batch};
 use super::produce_bounds::{DECOMPRESSED_BYTES_MAX, ProduceBounds, RECORD_ERRORS_MAX};
@@ -23,13 +23,14 @@ use std::collections::{BTreeMap, BTreeSet};
 /// How long a request waits for the registry, in ms.
 const WAIT_MAX_MS: i64 = 5_000;
 
-/// Different schema ids in the keys, or in the values, of one batch.
+/// The maximum number of distinct schema ids in the keys, or in the values, of one batch.
 const IDS_IN_BATCH_MAX: usize = 1_000;
 
-/// The same for a request. Its further batches get a retriable error.
+/// The limit on schema ids for a whole request. Further batches get a retriable error.
 const IDS_IN_REQUEST_MAX: usize = 100_000;
 
-/// A batch asks about so many ids at a time. Payloads without ids may look like very many different ones.
+/// A batch looks up at most this many ids at a time, because payloads without ids may look like very many different
+/// ids.
 const OPEN_QUESTIONS_MAX: usize = 8;
 
 const LIMIT_BYTES: usize = DECOMPRESSED_BYTES_MAX as usize;
@@ -40,7 +41,7 @@ pub(super) struct Validated(BTreeMap<TopicPartition, Result<Scanned, Refused>>);
 
 struct Scanned {
     batch: ValidBatch,
-    /// Of the keys and of the values.
+    /// The subjects for the keys and for the values.
     subjects: [Option<Subjects>; 2],
     /// The ids that are not known to be registered.
     doubtful: Vec<Question>,
@@ -86,7 +87,7 @@ impl Ids {
     }
 }
 
-/// Judges the batches of validated topics, and then calls `append`.
+/// Checks the batches of topics with schema validation, and then calls `append`.
 pub(super) fn validate<F>(
     call: &mut Call<'_>,
     request: ProduceRequest,
@@ -128,7 +129,7 @@ impl Validated {
         Self(batches)
     }
 
-    /// Tells whether all batches are decided.
+    /// Checks the undecided batches. Returns whether all batches are now decided.
     fn judge(&mut self, call: &mut Call<'_>, since: Since) -> bool {
         let mut is_decided = true;
         for scanned in self.0.values_mut().flatten().filter(|it| it.state == State::Open) {
@@ -287,7 +288,7 @@ impl Scanned {
 /// A request that waits for the registry.
 struct Waiting<F> {
     since: Since,
-    /// Taken when the request goes on.
+    /// Taken when the request resumes.
     rest: Option<(ProduceRequest, Validated, F)>,
 }
 

@@ -21,15 +21,15 @@ const ABORTABLE_FROM: i16 = 11;
 /// First version that adds its partitions to the transaction itself (KIP-890).
 const SECOND_PROTOCOL_FROM: i16 = 12;
 
-/// How the partitions of a request stand with its transaction.
+/// The result of verifying a request's partitions against its transaction.
 #[derive(Default)]
 pub(super) enum Verified {
-    /// The request has no transactional batch, or it is refused as a whole.
+    /// The request has no transactional batch, or it is rejected as a whole.
     #[default]
     Nothing,
     /// `transaction.partition.verification.enable` is off.
     Waived,
-    /// The outcome for each partition that is held here.
+    /// The outcome for each partition that this broker hosts.
     Each(BTreeMap<TopicPartition, Result<Proof, ErrorCode>>),
 }
 
@@ -68,7 +68,7 @@ fn producer_of(data: &PartitionProduceData) -> Option<Producer> {
 /// The producer of a request's transactional batches, if it has any.
 ///
 /// # Errors
-/// Nothing of the request may be appended.
+/// The whole request must be rejected.
 pub(super) fn producer(
     call: &Call<'_>,
     request: &ProduceRequest,
@@ -140,8 +140,8 @@ pub(super) fn verify(
     })
 }
 
-/// The error for the producer if the coordinator has not agreed. Old clients retry NOT_ENOUGH_REPLICAS, but no coordinator's
-/// error.
+/// The producer's error if the coordinator did not confirm the transaction. Old clients retry NOT_ENOUGH_REPLICAS, but
+/// not coordinator errors.
 fn told_for(error: ErrorCode, api_version: i16) -> ErrorCode {
     match error {
         ErrorCode::CoordinatorNotAvailable => ErrorCode::NotEnoughReplicas,

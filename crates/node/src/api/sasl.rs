@@ -1,4 +1,4 @@
-//! SaslHandshake and SaslAuthenticate. [`Login`] decides; this file encodes its answers and delays its refusals.
+//! SaslHandshake and SaslAuthenticate. [`Login`] decides; this file encodes the responses and delays the rejections.
 
 use crate::call::{Call, Step};
 use crate::login::{Exchanged, Framing, Login};
@@ -39,7 +39,7 @@ pub(super) fn handshake(call: &mut Call<'_>, reader: &mut Reader) -> Result<Step
 pub(super) fn authenticate(call: &mut Call<'_>, reader: &mut Reader) -> Result<Step, DecodeError> {
     if call.login.as_deref().is_some_and(Login::expects_bare_message) {
         let message = std::mem::replace(reader, Reader::new(Bytes::new())).into_rest();
-        // A bare message cannot carry an error.
+        // A raw SASL token has no field for an error.
         let Some(Exchanged::Accepted { answer, .. }) = exchange(call, &message) else {
             return Ok(send(call, None));
         };
@@ -70,7 +70,7 @@ fn exchange(call: &mut Call<'_>, message: &[u8]) -> Option<Exchanged> {
     call.login.as_mut()?.exchange(message, &users, call.now)
 }
 
-/// The last answer of a failed login waits, so that a client with a wrong password does not retry in a tight loop.
+/// Delays the last response of a failed login, so that a client with a wrong password does not retry in a tight loop.
 fn send(call: &Call<'_>, reply: Option<Reply>) -> Step {
     let Some(login) = call.login.as_deref().filter(|login| login.has_failed()) else {
         return reply.map_or(Step::Close, Step::Ready);

@@ -78,7 +78,7 @@ fn begin(
     Ok(Waiting { ticket, group: step.group, acknowledgements })
 }
 
-/// Checks the feature and the sender. Gives the group and the member.
+/// Checks the feature and the sender. Returns the group id and the member id.
 pub(super) fn admit<'r>(
     call: &Call<'_>,
     group: Option<&'r str>,
@@ -135,13 +135,13 @@ pub(super) type Sent<'r> = BTreeMap<TopicPartition, Vec<Ack<'r>>>;
 /// The acknowledgements of a request, after they were applied.
 #[derive(Default)]
 pub(super) struct Acknowledgements {
-    /// Each with the number of its write.
+    /// The partitions that wait for a state write, each with the number of that write.
     pending: Vec<(Arc<Entry>, u64)>,
     pub results: BTreeMap<TopicPartition, Refusal>,
 }
 
 impl Acknowledgements {
-    /// Applies them. If the request closes its session, the member's other locks are released.
+    /// Applies the acknowledgements. If the request closes its session, the member's other locks are released.
     pub fn apply(call: &mut Call<'_>, step: &SessionStep, sent: &Sent<'_>, is_renew: bool) -> Self {
         let mut all = Self::default();
         for (id, acks) in sent {
@@ -159,7 +159,7 @@ impl Acknowledgements {
         all
     }
 
-    /// Whether all have their result. Otherwise `ticket` is woken when a write has ended.
+    /// Whether all partitions have a result. Otherwise `ticket` is woken when a write completes.
     pub fn are_done(&mut self, call: &Call<'_>, ticket: Ticket) -> bool {
         self.pending.retain(|(entry, number)| {
             let Some(mut error) = entry.outcome_of_write(*number, ticket) else { return true };
@@ -174,7 +174,7 @@ impl Acknowledgements {
     }
 }
 
-/// Gives the write to wait for, if there were any acknowledgements.
+/// Returns the write to wait for, if there were any acknowledgements.
 fn acknowledge(
     call: &mut Call<'_>,
     step: &SessionStep,

@@ -1,6 +1,6 @@
 //! ShareFetch: applies acknowledgements, waits for their writes, and then acquires records.
 //!
-//! A fetch that has acquired records is answered at once, because their locks run.
+//! A fetch that has acquired records is answered at once, because their lock timeouts are already running.
 
 use super::leader_hints::{LeaderHints, node_endpoints};
 use super::share_acknowledge::{
@@ -28,7 +28,7 @@ use std::sync::Arc;
 const WAIT_MAX_MS: i64 = 86_400_000;
 /// The acquire mode in which `MaxRecords` is strict (KIP-1206). The other one is 0.
 const RECORD_LIMIT: i8 = 1;
-/// Entries that one fetch tries for a partition.
+/// How many times one fetch may open a partition's entry, which can be dropped while the fetch waits.
 const ENTRIES_MAX: u8 = 3;
 
 pub(super) fn handle(
@@ -49,7 +49,7 @@ pub(super) fn handle(
                 error_message,
                 ..ShareFetchResponse::default()
             };
-            // As in Kafka, the delay keeps the client from asking again and again.
+            // As in Kafka, the delay keeps the client from retrying in a tight loop.
             if error == ErrorCode::ShareSessionLimitReached && wait_ms > 0 {
                 return AwaitCommand::park(deadline_ms, move |_: &mut Call<'_>, _: Wake| {
                     response.clone()
@@ -93,7 +93,8 @@ fn begin(
     let sessions_max = call.view.settings.group_share_max_share_sessions;
     let (step, session) =
         call.node.shares.step(&session, sessions_max).map_err(|error| (error, None))?;
-    // Before the acknowledgements, so that their writes serve as the marks.
+    // Each slot must wait for a state write (its mark) before it acquires. Create the slots first, so that the
+    // acknowledgements' writes count.
     let added: BTreeSet<_> = step.added.iter().collect();
     let wanted = step.partitions.iter().filter(|_| !step.is_final);
     let slots = wanted.map(|id| Slot::new(call, &step.group, *id, added.contains(id))).collect();
@@ -138,7 +139,7 @@ fn partitions_of(request: &ShareFetchRequest) -> (Vec<TopicPartition>, Sent<'_>)
 struct Fetch {
     group: Arc<str>,
     terms: Terms,
-    /// The session's partitions. Each fetch begins with another one.
+    /// The session's partitions. The first partition rotates from fetch to fetch.
     slots: Vec<Slot>,
     acknowledgements: Acknowledgements,
 }
@@ -172,7 +173,7 @@ impl Terms {
 }
 
 impl Fetch {
-    /// Goes on as far as it can. Without a response the fetch is woken when there may be more to do.
+    /// Advances the fetch as far as possible. After `None`, the fetch is woken when it may be able to continue.
     fn advance(&mut self, call: &mut Call<'_>) -> Option<ShareFetchResponse> {
         let may_acquire = self.terms.records_max > 0
             && self.terms.bytes_max > 0
@@ -193,7 +194,7 @@ impl Fetch {
         Some(self.answer(call))
     }
 
-    /// Requests the writes for as many partitions as can fill the response.
+    /// Requests the state writes that must precede acquiring, for as many partitions as can fill the response.
     fn request_marks(&self, call: &mut Call<'_>) {
         let mut wanted = self.terms.records_max;
         for slot in &self.slots {
@@ -220,7 +221,7 @@ impl Fetch {
         false
     }
 
-    /// Acquires records in each partition. Returns whether the fetch is to be answered.
+    /// Acquires records in each partition. Returns whether to respond now.
     fn acquire(&mut self, call: &mut Call<'_>) -> bool {
         let mut demand = self.terms.demand(self.terms.bytes_max);
         let mut is_soon = false;
@@ -240,7 +241,8 @@ impl Fetch {
                         break;
                     }
                 }
-                // The others must not pass it, or a partition with a slower coordinator would never be served.
+                // Later partitions must not overtake this one, or a partition with a slower coordinator would never be
+                // served.
                 Err(Outcome::Unconfirmed) => return false,
                 Err(outcome) => is_soon |= outcome == Outcome::Soon,
             }
@@ -248,7 +250,8 @@ impl Fetch {
         !demand.is_response_empty || self.is_urgent() || (self.terms.is_late && !is_soon)
     }
 
-    /// Whether the client has to learn of an error at once. As in Fetch, an unknown partition is reported with the others.
+    /// Whether an error requires an immediate response. As in Fetch, an unknown partition waits for the other
+    /// partitions.
     fn is_urgent(&self) -> bool {
         use ErrorCode::{TopicAuthorizationFailed, UnknownTopicId, UnknownTopicOrPartition};
         let is_unknown = |slot: &Slot| {
@@ -257,7 +260,7 @@ impl Fetch {
                 UnknownTopicId | UnknownTopicOrPartition | TopicAuthorizationFailed
             )
         };
-        // The second means that the broker has no room for the partition. A quick retry would not help.
+        // `UnknownServerError` means that the broker has no room for the partition. A quick retry would not help.
         let can_wait =
             |slot: &Slot| matches!(slot.error, ErrorCode::None | ErrorCode::UnknownServerError);
         !self.slots.iter().any(can_wait)
@@ -374,7 +377,8 @@ impl Slot {
         Ok(())
     }
 
-    /// Runs `step` with the entry and the mark. It replaces a dropped entry, has the log opened, and keeps an error.
+    /// Runs `step` with the entry and the mark. Replaces a dropped entry, starts opening the log if needed, and stores
+    /// any error in the slot.
     fn visit<T>(
         &mut self,
         call: &mut Call<'_>,

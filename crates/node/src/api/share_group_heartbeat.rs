@@ -12,7 +12,7 @@ use headwater_protocol::messages::share_group_heartbeat::{
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 
-/// The message of UNSUPPORTED_VERSION at level 0.
+/// The error message for UNSUPPORTED_VERSION when `share.version` is 0.
 pub(super) const TURNED_OFF: Str =
     Str::from_static("Share groups are off. Raise the feature share.version to 1.");
 

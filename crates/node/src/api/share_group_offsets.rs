@@ -1,7 +1,7 @@
 //! DescribeShareGroupOffsets, AlterShareGroupOffsets and DeleteShareGroupOffsets.
 //!
-//! The start offsets are at the share coordinators, and the ends of the logs at the partitions' leaders. Changes go
-//! through the group's coordinator, which keeps the group empty meanwhile.
+//! The share coordinators have the start offsets, and the partition leaders have the end offsets. Changes go through
+//! the group coordinator, which keeps the group empty meanwhile.
 
 use super::share_group_heartbeat::refusal;
 use crate::authorizer::{Operation, Resource};
@@ -75,7 +75,7 @@ pub(super) fn describe(
     )
 }
 
-/// Joins the entries of a group. `None` asks for all of its partitions.
+/// Merges entries that name the same group. `None` requests all of its partitions.
 fn each_once(request: DescribeShareGroupOffsetsRequest) -> BTreeMap<Str, Option<Named>> {
     let mut groups: BTreeMap<Str, Option<Named>> = BTreeMap::new();
     for group in request.groups {
@@ -110,7 +110,7 @@ fn visible(call: &Call<'_>, partitions: &[TopicPartition]) -> Named {
     topics.collect()
 }
 
-/// A group's answer with -1 for each start offset. As in Kafka, an unknown partition is no error.
+/// A group's response with -1 for each start offset. As in Kafka, an unknown partition is not an error.
 fn without_offsets(call: &Call<'_>, group_id: Str, named: Named, room: &mut usize) -> Group {
     let items: usize = named.values().map(|indexes| indexes.len() + 1).sum();
     let Some(left) = room.checked_sub(items) else {

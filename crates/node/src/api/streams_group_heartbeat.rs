@@ -25,7 +25,7 @@ const CREATION_WAIT_MS: i64 = 2_000;
 /// Topics that one heartbeat creates.
 const CREATED_AT_ONCE: usize = 500;
 
-/// A member whose topics were created reports again after so many ms at most.
+/// The maximum heartbeat interval right after a member's topics were created, in ms.
 const AFTER_CREATION_MS: i32 = 500;
 
 pub(super) fn handle(
@@ -132,7 +132,7 @@ fn create_missing(
     })
 }
 
-/// Adds to the status that names the missing topics.
+/// Appends `reason` to the status that names the missing topics.
 fn explain(response: &mut StreamsGroupHeartbeatResponse, reason: &str) {
     if let Some(status) = response.status.iter_mut().flatten().last() {
         status.status_detail = format!("{}; {reason}.", status.status_detail).into();

@@ -1,4 +1,4 @@
-//! What the admin APIs have in common: bounds, what a command came to, and Kafka's words.
+//! Helpers for the admin APIs: limits, command outcomes and Kafka's error messages.
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::Call;
@@ -11,36 +11,35 @@ use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Kafka's text for a topic or partition that is not here.
+/// Kafka's message for an unknown topic or partition.
 pub(super) const NOT_HOSTED: Str =
     Str::from_static("This server does not host this topic-partition.");
-/// Kafka's text for a topic id that is not here.
+/// Kafka's message for an unknown topic id.
 pub(super) const ID_NOT_HOSTED: Str = Str::from_static("This server does not host this topic ID.");
-/// Kafka's text for a topic that the sender may not touch.
+/// Kafka's message for TOPIC_AUTHORIZATION_FAILED.
 pub(super) const TOPIC_NOT_ALLOWED: Str = Str::from_static("Topic authorization failed.");
-/// Kafka's text for a group that the sender may not touch.
+/// Kafka's message for GROUP_AUTHORIZATION_FAILED.
 pub(super) const GROUP_NOT_ALLOWED: Str = Str::from_static("Group authorization failed.");
-/// Kafka's text for what the sender may not do to the cluster.
+/// Kafka's message for CLUSTER_AUTHORIZATION_FAILED.
 pub(super) const CLUSTER_NOT_ALLOWED: Str = Str::from_static("Cluster authorization failed.");
 
-/// A code and the words that go with it on the wire.
+/// An error code and its message, as sent on the wire.
 pub(super) type Refusal = (ErrorCode, Option<Str>);
 
-/// How many items of a request are answered. One that names more is refused as a whole, and the
-/// refusal is told of this many: nobody but an attacker sends such a one, and the answer must not
-/// cost more memory the more absurd the request is.
+/// The maximum number of items in a response. A request with more is rejected as a whole, and the response lists only
+/// this many. Only an attacker sends such a request, so the response's memory must not grow with it.
 pub(super) const ANSWERED_MAX: usize = limits::ITEMS_PER_COMMAND_MAX;
 
-/// Why a request that is to become one command is refused before anything is looked at.
+/// Rejects a request that would become one controller command, if it has too many items or no time left.
 pub(super) fn refusal_at_once(items: usize, timeout_ms: i32) -> Option<Refusal> {
     if let Some(refusal) = refusal_of_size(items) {
         return Some(refusal);
     }
-    // As in Kafka: the deadline has passed before the controller comes to it.
+    // As in Kafka: the deadline would pass before the controller handles the command.
     (timeout_ms <= 0).then_some((ErrorCode::RequestTimedOut, None))
 }
 
-/// Why a request is refused that names more than a command may.
+/// The error for a request with more items than one command may have.
 pub(super) fn refusal_of_size(items: usize) -> Option<Refusal> {
     (items > ANSWERED_MAX).then(|| {
         let text = "Unable to perform excessively large batch operation.";
@@ -53,7 +52,7 @@ pub(super) fn refusal_of(error: CommandError) -> Refusal {
     (error.code, error.message.map(Str::from))
 }
 
-/// The outcome of an item: code and words.
+/// The error code and message for one item's outcome.
 pub(super) fn told<T>(outcome: Result<T, CommandError>) -> Refusal {
     match outcome {
         Ok(_) => (ErrorCode::None, None),
@@ -61,7 +60,7 @@ pub(super) fn told<T>(outcome: Result<T, CommandError>) -> Refusal {
     }
 }
 
-/// What the controller made of a command; `pick` takes out what its reply must hold.
+/// The outcome of a controller command. `pick` extracts the expected variant from the reply.
 pub(super) fn outcome<T>(
     wake: Wake,
     pick: impl FnOnce(CommandReply) -> Option<T>,
@@ -78,7 +77,7 @@ pub(super) fn outcome<T>(
     }
 }
 
-/// What comes more than once.
+/// The items that occur more than once.
 pub(super) fn repeated<T: Ord + Clone>(items: impl Iterator<Item = T>) -> BTreeSet<T> {
     let mut seen = BTreeSet::new();
     let mut twice = BTreeSet::new();
@@ -90,15 +89,15 @@ pub(super) fn repeated<T: Ord + Clone>(items: impl Iterator<Item = T>) -> BTreeS
     twice
 }
 
-/// Until when the controller must have answered a request that names no time of its own.
+/// The controller's deadline for a request that has no timeout of its own.
 pub(super) fn controller_deadline(call: &Call<'_>) -> Option<u64> {
     let wait_ms = i64::try_from(call.view.settings.request_timeout_ms).unwrap_or(i64::MAX);
     Some(call.now.deadline_after(wait_ms))
 }
 
 impl Call<'_> {
-    /// Those of the named partitions that are held here and whose log is still to be opened. If the
-    /// request needs a right on each topic, no log is opened for a sender without it.
+    /// The named partitions that this broker hosts and whose logs are not open yet. If the request needs a permission
+    /// on each topic, no log is opened for a sender without it.
     pub(super) fn unopened<'n>(
         &self,
         needed: Option<Operation>,

@@ -1,4 +1,4 @@
-//! SyncGroup: the leader of a classic group hands out what each member reads, the others wait for it.
+//! SyncGroup: the leader of a classic group sends the assignment, and the other members wait for it.
 
 use crate::authorizer::Operation;
 use crate::call::{Answer, Call};

@@ -65,7 +65,7 @@ pub(super) fn list(
     })
 }
 
-/// An id that is named again and again is described once, or a small request could demand a giant answer.
+/// A repeated id is described only once, because otherwise a small request could cause a huge response.
 pub(super) fn describe(
     call: &mut Call<'_>,
     request: DescribeTransactionsRequest,

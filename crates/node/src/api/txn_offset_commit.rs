@@ -1,6 +1,6 @@
-//! TxnOffsetCommit: a group's offsets that count once the producer's transaction commits.
+//! TxnOffsetCommit: a group's offsets that take effect when the producer's transaction commits.
 //!
-//! The groups get the request in the form of an OffsetCommit.
+//! The group coordinator receives the request as an OffsetCommit.
 
 use super::offset_commit::known;
 use crate::authorizer::{Operation, Resource};
@@ -90,7 +90,7 @@ fn refusal(call: &Call<'_>, id: &str, producer: Producer, group: &str) -> Option
     }
 }
 
-/// The error for the producer if the transaction's coordinator has not agreed.
+/// The producer's error if the transaction coordinator did not confirm the transaction.
 fn told_for(error: ErrorCode, api_version: i16) -> ErrorCode {
     match error {
         // After this error the producer asks the same broker again.

@@ -24,7 +24,8 @@ use std::sync::Arc;
 /// How long the markers may take to be committed, in ms. Then the coordinator writes them again.
 const COMMIT_WAIT_MS: i64 = 5_000;
 
-/// Markers of one request. Each costs an append, and the worker serves nobody else meanwhile.
+/// The maximum number of markers in one request. Each costs an append, and the worker serves no other request
+/// meanwhile.
 const MARKERS_MAX: usize = 100_000;
 
 /// A marker in a log, or the reason why there is none.
@@ -99,7 +100,8 @@ fn write(
     if read_only(&call.view.image, topic).is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
-    // A marker from the future would fence the real coordinator. This broker's metadata may be late, so the error is retriable.
+    // A marker with a future coordinator epoch would fence the real coordinator. This broker's metadata may be stale,
+    // so the error is retriable.
     if marker.coordinator_epoch > newest_epoch {
         return Err(ErrorCode::UnknownLeaderEpoch);
     }

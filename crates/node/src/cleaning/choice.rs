@@ -1,21 +1,21 @@
-//! Which log is compacted next, as Apache Kafka chooses it.
+//! Chooses the next log to compact, as Apache Kafka does.
 
 use headwater_log::Cleanable;
 
-/// A compacted log, as the choice sees it.
+/// A log that could be compacted next.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(crate) struct Candidate {
-    /// What there is to do.
+    /// How much of the log can be compacted.
     pub cleanable: Cleanable,
     /// `min.cleanable.dirty.ratio`.
     pub dirty_ratio_min: f64,
-    /// Whether somebody has asked for it.
+    /// Whether compaction was explicitly requested.
     pub is_wanted: bool,
 }
 
 impl Candidate {
-    /// Whether it is time: it is dirty enough, something waits for longer than it may
-    /// (`max.compaction.lag.ms`), or somebody wants it.
+    /// Whether compaction is due: the log is dirty enough, `max.compaction.lag.ms` has passed, or compaction was
+    /// requested.
     fn is_due(&self) -> bool {
         let is_late = self.cleanable.compaction_delay_ms > 0;
         self.cleanable.cleanable_bytes > 0
@@ -23,7 +23,7 @@ impl Candidate {
     }
 }
 
-/// The one to compact next: what somebody wants before all others, then the dirtiest.
+/// The log to compact next: explicitly requested logs first, then the dirtiest.
 pub(crate) fn choose<T>(candidates: impl IntoIterator<Item = (T, Candidate)>) -> Option<T> {
     let due = candidates.into_iter().filter(|(_, candidate)| candidate.is_due());
     let rank = |candidate: &Candidate| (candidate.is_wanted, candidate.cleanable.dirty_ratio());

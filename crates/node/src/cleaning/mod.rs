@@ -1,12 +1,12 @@
-//! When which log is compacted, and by whom: what Apache Kafka's LogCleanerManager decides.
+//! Schedules log compaction, like Apache Kafka's LogCleanerManager.
 //!
-//! Up to `log.cleaner.threads` cleaners work at a time, each on a log of its own. One takes the dirtiest
-//! log that is due, compacts it in steps, and looks for the next; when nothing is due all rest for
-//! `log.cleaner.backoff.ms`. A step is a task of its own: between two of them a cleaner waits until the
-//! limit on reading and writing allows more, and finds out that the broker stops.
+//! Up to `log.cleaner.threads` cleaners work at a time, each on its own log. A cleaner takes the dirtiest log that is
+//! due, compacts it in steps, and looks for the next. When nothing is due, all back off for `log.cleaner.backoff.ms`.
+//! Each step is a separate task: between steps a cleaner waits for the I/O throttle, and checks whether the broker is
+//! stopping.
 //!
-//! The work itself is done by `headwater_log`, beside the requests. Only its beginning and its end, at
-//! which the new segments take the place of the old ones, need the partition's lock.
+//! `headwater_log` does the work, concurrently with requests. It needs the partition's lock only at the start and at
+//! the end, when the new segments replace the old ones.
 
 mod choice;
 mod throttle;
@@ -28,22 +28,21 @@ use thiserror::Error;
 pub(crate) use throttle::Throttle;
 use throttle::are_behind;
 
-/// Cleaners that work at a time, whatever `log.cleaner.threads` says.
+/// The upper limit for `log.cleaner.threads`.
 pub const CLEANERS_MAX: usize = 16;
-/// Read by one task, about; a larger batch is taken whole.
+/// The approximate number of bytes that one task reads. A larger batch is read whole.
 const STEP_BYTES: u64 = 8 << 20;
-/// How long a log that somebody wants compacted is looked at again and again, in ms, while nothing of
-/// it can be: what was written last has to become durable first. What keeps it for longer may do so for
-/// ever, and the wish is dropped.
+/// How long a requested compaction is retried while nothing in the log is cleanable, in ms. The latest writes must
+/// become durable first. Anything that blocks it for longer may do so forever, so the request is then dropped.
 pub(crate) const WANTED_MS_MAX: u64 = 10_000;
 
-/// Why a topic is not compacted that somebody wants to be.
+/// Why a requested compaction of a topic was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum CompactError {
     /// No topic has that name.
     #[error("there is no such topic")]
     UnknownTopic,
-    /// Its `cleanup.policy` does not hold `compact`.
+    /// Its `cleanup.policy` does not include `compact`.
     #[error("the topic's cleanup.policy is not to compact it")]
     NotCompacted,
     /// `log.cleaner.enable` is false.
@@ -54,9 +53,9 @@ pub enum CompactError {
 /// The cleaners of a broker.
 pub(crate) struct Cleaners {
     facts: Arc<Facts>,
-    /// Makes the hashes of keys others than anybody can foresee.
+    /// The seed of the key hashes.
     seed: [u64; 2],
-    /// Held by whoever chooses a log, so that no two choose the same one.
+    /// Held while a cleaner chooses a log, so that no two choose the same one.
     choosing: Mutex<()>,
     state: Mutex<State>,
 }
@@ -69,45 +68,45 @@ struct State {
     throttle: Throttle,
     /// Cleaners that work or wait for the throttle.
     working: usize,
-    /// Those that wait.
+    /// Cleaners that wait for the throttle.
     waiting: Vec<Cleaner>,
-    /// Folders of the logs that they have in their hands.
+    /// The directories of the logs that are being compacted.
     in_hand: BTreeSet<PathBuf>,
-    /// Nobody looks for work before; on the monotonic clock.
+    /// The end of the cleaners' backoff, on the monotonic clock.
     rests_until_ms: u64,
-    /// When nothing was due last, or the broker started.
+    /// When a cleaner last found no log due, or else when the broker started.
     nothing_due_ms: Option<u64>,
-    /// Until when somebody's wish has all look at every tick.
+    /// Until this time, cleaners look for work at every tick, because a compaction was requested.
     wanted_until_ms: u64,
     is_stopped: bool,
     figures: CleaningFigures,
-    /// What the last cleanings came to, as many as there may be cleaners.
+    /// The results of the latest cleanings, at most as many as there are cleaner threads.
     last: VecDeque<Cleaned>,
 }
 
-/// What a cleaning came to.
+/// The result of one cleaning.
 #[derive(Clone, Copy)]
 struct Cleaned {
     took_ms: u64,
     stats: CleaningStats,
 }
 
-/// How compaction goes in this broker, as Apache Kafka's metrics tell it.
+/// This broker's compaction metrics, as in Apache Kafka.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub struct CleaningFigures {
-    /// The share of the dirtiest log that is not compacted yet, 0 to 1, when it was looked last.
+    /// The dirty ratio of the dirtiest log at the last check, 0 to 1.
     pub dirty_ratio_max: f64,
-    /// When cleaners looked for work last, in ms on the monotonic clock.
+    /// When a cleaner last looked for work, in ms on the monotonic clock.
     pub looked_ms: u64,
-    /// How long something waits already for which `max.compaction.lag.ms` is over, in ms.
+    /// The longest time by which a log exceeds `max.compaction.lag.ms`, in ms.
     pub overdue_ms_max: u64,
     /// The longest of the last cleanings, in ms.
     pub took_ms_max: u64,
-    /// How full the memory for keys was at most in one of them, 0 to 1.
+    /// The highest utilization of the dedupe buffer in the last cleanings, 0 to 1.
     pub buffer_use_max: f64,
-    /// Bytes written for each byte read in them.
+    /// Bytes written per byte read in the last cleanings.
     pub recopied: f64,
-    /// Cleaners that ended by a bug.
+    /// The number of cleaners that have panicked.
     pub dead: u64,
 }
 
@@ -121,7 +120,7 @@ impl Cleaners {
         }
     }
 
-    /// Time has passed.
+    /// Refills the throttle, resumes throttled cleaners, and starts new ones after the backoff.
     pub fn tick(self: &Arc<Self>, view: &Arc<View>, now: Now, out: &mut Outbox) {
         let settings = &view.settings;
         let mut state = self.state.lock();
@@ -144,7 +143,7 @@ impl Cleaners {
         }
     }
 
-    /// Somebody wants these compacted, up to their ends.
+    /// Requests the compaction of these partitions up to their log ends.
     pub fn want(self: &Arc<Self>, wanted: Vec<Arc<Partition>>, now: Now, out: &mut Outbox) {
         let all = Arc::clone(self);
         let task = Box::new(move |out: &mut Outbox| {
@@ -157,7 +156,7 @@ impl Cleaners {
         out.push(Effect::Task { pool: Pool::Clean, task });
     }
 
-    /// No step begins any more: the broker stops. What is half done is put away by the next start.
+    /// Prevents further steps, because the broker is stopping. The next startup cleans up unfinished work.
     pub fn stop(&self) {
         let waiting = {
             let mut state = self.state.lock();
@@ -167,7 +166,7 @@ impl Cleaners {
         drop(waiting);
     }
 
-    /// How it goes.
+    /// The current compaction metrics.
     pub fn figures(&self) -> CleaningFigures {
         let state = self.state.lock();
         let last = || state.last.iter();
@@ -182,7 +181,7 @@ impl Cleaners {
         }
     }
 
-    /// Nothing is due.
+    /// Starts the backoff, because no log is due.
     fn rest(&self, view: &View, now: Now) {
         let backoff_ms = view.settings.log_cleaner_backoff_ms;
         let mut state = self.state.lock();
@@ -190,7 +189,7 @@ impl Cleaners {
         state.nothing_due_ms = Some(now.monotonic_ms);
     }
 
-    /// A log was compacted.
+    /// Records a finished compaction.
     fn note_done(&self, job: &Job, view: &View, now: Now) {
         let took_ms = now.monotonic_ms.saturating_sub(job.began_ms);
         let stats = job.cleaning.stats();
@@ -200,7 +199,7 @@ impl Cleaners {
         state.last.truncate(threads(&view.settings).max(1));
     }
 
-    /// The log that is due most.
+    /// Claims the most urgent log and begins its cleaning.
     fn next_job(self: &Arc<Self>, view: &View, now: Now) -> Option<Job> {
         let _turn = self.choosing.lock();
         let in_hand = self.state.lock().in_hand.clone();
@@ -231,10 +230,10 @@ impl Cleaners {
     }
 }
 
-/// One cleaner: whatever it has in its hands goes from task to task with it.
+/// One cleaner. It carries its state from task to task.
 struct Cleaner {
     all: Arc<Cleaners>,
-    /// Kept from one log to the next, as long as the settings are those.
+    /// Reused for the next log unless the settings have changed.
     keys: Option<(KeyMemory, KeyMap)>,
     job: Option<Job>,
 }
@@ -245,12 +244,12 @@ struct Job {
     turn: Turn,
     cleaning: Cleaning,
     began_ms: u64,
-    /// It goes last, after the files that were not finished.
+    /// Declared last, so that it is dropped after the unfinished files.
     _claim: Claim,
 }
 
-/// A log's folder, for one cleaner alone. Another topic may have the same one before a cleaner finds out
-/// that the first was deleted: two would write the same files, and remove each other's.
+/// One cleaner's exclusive claim on a log's directory. A new topic may reuse the directory before a cleaner notices
+/// that the old topic was deleted. Two cleaners would then write the same files, and remove each other's.
 struct Claim {
     all: Arc<Cleaners>,
     place: PathBuf,
@@ -287,7 +286,7 @@ impl Cleaner {
         let (now, view) = (state.now, state.view.clone());
         let is_stopped = state.is_stopped;
         let working = state.working;
-        // A cleaner that ends takes the lock.
+        // Dropping a cleaner takes this lock.
         drop(state);
         let Some(view) = view.filter(|_| !is_stopped) else { return };
         let job = match self.job.take() {
@@ -307,7 +306,7 @@ impl Cleaner {
         self.queue(out);
     }
 
-    /// One step of a log.
+    /// Runs one step of a log's compaction.
     fn advance(&mut self, job: Job, step_bytes: u64, view: &View, now: Now, out: &mut Outbox) {
         let job = self.job.insert(job);
         if !job.partition.is_cleaned_by(job.turn) {
@@ -326,7 +325,7 @@ impl Cleaner {
             Ok(CleaningStep::More { bytes }) => (bytes, false),
             Ok(CleaningStep::Ready { bytes }) => (bytes, true),
             Err(error) => {
-                // It is not chosen again soon: the others need not wait.
+                // This log is not chosen again soon, so the other logs need not wait.
                 job.partition.give_up_cleaning(job.turn, &error, now);
                 self.job = None;
                 return;
@@ -340,8 +339,8 @@ impl Cleaner {
             Some(Taken::More) => return,
             Some(Taken::Finished) => {
                 self.all.note_done(job, view, now);
-                // Housekeeping passes over what a cleaner has in its hands, and may never find it out of
-                // them. Where this fails it says so: what it meets is still there the next time.
+                // Housekeeping skips a log that is being compacted, and might never find this one free. An error can be
+                // ignored here, because the cause persists and housekeeping reports it.
                 let _ = job.partition.apply_retention(now, out);
             }
             Some(Taken::Outdated) | None => {}
@@ -371,7 +370,7 @@ fn threads(settings: &BrokerConfig) -> usize {
     }
 }
 
-/// Memory for keys.
+/// The settings of a dedupe buffer.
 #[derive(Clone, Copy, PartialEq)]
 struct KeyMemory {
     bytes: usize,
@@ -379,7 +378,7 @@ struct KeyMemory {
 }
 
 impl KeyMemory {
-    /// What one cleaner has of it.
+    /// One cleaner's share of the dedupe buffer.
     fn share(settings: &BrokerConfig) -> Self {
         Self {
             bytes: settings.log_cleaner_dedupe_buffer_bytes / threads(settings).max(1),
@@ -388,7 +387,7 @@ impl KeyMemory {
     }
 }
 
-/// How full the memory for keys was, 0 to 1.
+/// The utilization of the dedupe buffer, 0 to 1.
 fn map_use(stats: &CleaningStats) -> f64 {
     stats.keys as f64 / stats.map_slots.max(1) as f64
 }

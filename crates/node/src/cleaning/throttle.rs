@@ -1,19 +1,19 @@
-//! How much all cleaners together may read and write (`log.cleaner.io.max.bytes.per.second`), and for how
-//! long they let others go first.
+//! The I/O limit of all cleaners together (`log.cleaner.io.max.bytes.per.second`), and how long they yield to other
+//! I/O.
 
-/// For so long, in ms, cleaners leave the disk to who waits for it.
+/// How long cleaners keep yielding the disk to other I/O, in ms.
 const YIELDS_MS_MAX: u64 = 600_000;
 
-/// An allowance that grows with time.
+/// A token bucket of bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Throttle {
-    /// Below zero where more was taken than allowed.
+    /// Negative if more was used than allowed.
     left_bytes: f64,
     as_of_ms: Option<u64>,
 }
 
 impl Throttle {
-    /// Time has passed. What was not used within a second is not made up for.
+    /// Refills the bucket for the elapsed time. It holds at most one second's worth of bytes.
     pub fn tick(&mut self, bytes_per_second: f64, now_ms: u64) {
         let passed_ms = self.as_of_ms.map_or(0, |as_of| now_ms.saturating_sub(as_of));
         self.as_of_ms = self.as_of_ms.max(Some(now_ms));
@@ -21,19 +21,19 @@ impl Throttle {
         self.left_bytes = (self.left_bytes + gained).min(bytes_per_second);
     }
 
-    /// How much may be read and written now; `None` where that is nothing.
+    /// How many bytes may be read and written now, or `None` if there are none left.
     pub fn left_bytes(&self) -> Option<u64> {
         (self.left_bytes > 0.0).then_some(self.left_bytes as u64)
     }
 
-    /// So much was read and written.
+    /// Charges bytes that were read or written.
     pub fn take(&mut self, bytes: u64) {
         self.left_bytes -= bytes as f64;
     }
 }
 
-/// Whether what is written outruns the cleaners: one log takes very long, or there was always another one
-/// for a long time. All in ms on the monotonic clock.
+/// Whether the cleaners are falling behind the writes: one log takes very long, or they have had a backlog for a long
+/// time. All times are in ms on the monotonic clock.
 pub(super) fn are_behind(now_ms: u64, began_ms: u64, nothing_due_ms: Option<u64>) -> bool {
     let since_ms = began_ms.min(nothing_due_ms.unwrap_or(began_ms));
     now_ms.saturating_sub(since_ms) > YIELDS_MS_MAX
@@ -80,7 +80,7 @@ mod tests {
     fn who_has_no_end_is_behind() {
         let (began, late) = (5_000, 5_000 + YIELDS_MS_MAX);
         assert!(!are_behind(late, began, None) && are_behind(late + 1, began, None));
-        // It has only begun, but there was always another one before it.
+        // This cleaning has just begun, but the cleaners have had a backlog all along.
         assert!(are_behind(late + 1, late, Some(began)));
         assert!(!are_behind(late + 1, late, Some(began + 1)));
         // Another cleaner has nothing to do.

@@ -1,8 +1,8 @@
-//! The machine of one led partition, and its way to the log.
+//! The state machine of one partition that this broker leads, and its writes to the log.
 //!
-//! The machine's lock is held while its records are appended, so that they stand in the log in the
-//! order in which they were decided. It is taken before the partition's own lock, never after. The
-//! cluster is looked at under it, too: a machine that has heard of a change must not see the state before it.
+//! The machine's lock is held while its records are appended, so that the log has them in the order in which they were
+//! decided. It is taken before the partition's own lock, never after. The metadata is also read under it, because a
+//! machine that was notified of a change must not see the earlier state.
 
 use super::loading::{self, LoadError};
 use super::{Kind, Mailbox};
@@ -23,16 +23,16 @@ use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Now, Ticket};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// How long a log that cannot be read just now is left alone, in ms.
+/// The backoff before retrying a log that cannot be read at the moment, in ms.
 const LOAD_AGAIN_MS: u64 = 50;
 
-/// The same where the disk has failed again and again: each time it is twice as long, up to this.
+/// The maximum backoff, in ms. Each disk failure doubles the backoff.
 const LOAD_AGAIN_MAX_MS: u64 = 30_000;
 
-/// The machine of one partition of an internal topic.
+/// The state machine of one partition of an internal topic.
 pub(crate) struct Hosted<K: Kind> {
     partition: Arc<Partition>,
-    /// In which this broker leads it.
+    /// The leader epoch in which this broker leads the partition.
     epoch: LeaderEpoch,
     facts: Arc<Facts>,
     mailbox: Mailbox<K>,
@@ -41,32 +41,32 @@ pub(crate) struct Hosted<K: Kind> {
 
 struct Inner<K: Kind> {
     state: State<K>,
-    /// The machine has not heard these yet.
+    /// Notifications that the machine has not received yet.
     news: Vec<K::News>,
-    /// When [`Hosted::attend`] will be called at the latest, if that was asked for.
+    /// The deadline of the next scheduled call of [`Hosted::attend`], if there is one.
     attended_ms: Option<u64>,
-    /// How long the log is left alone when it cannot be read the next time, in ms.
+    /// The backoff after the next failure to read the log, in ms.
     pause_ms: u64,
 }
 
 enum State<K: Kind> {
-    /// To be loaded, not before that time.
+    /// Loading starts at `until_ms` or later.
     Waits { until_ms: u64 },
     /// A task reads the log.
     Loading,
     /// All of the log was read.
     Loaded(Box<Loader<K>>),
-    /// The log could not be read for a reason that may pass, or the machine is broken.
+    /// The log could not be read for a possibly transient reason, or the machine is broken.
     Failed,
-    /// At work.
+    /// Loaded and serving requests.
     Active(Box<Shard<K>>),
-    /// Led elsewhere by now, or out of service.
+    /// Another broker now leads the partition, or it is out of service.
     Left,
     /// Out of service, because the log is damaged or has a record that cannot be decoded.
     Unreadable,
 }
 
-/// Why a machine's records do not stand in the log.
+/// Why a machine's records were not appended.
 enum WriteError {
     Batch(BatchError),
     Partition(PartitionError),
@@ -76,7 +76,7 @@ impl WriteError {
     fn code(&self) -> ErrorCode {
         match self {
             Self::Batch(error) => code_of(error),
-            // A move ends. Clients ask this coordinator again.
+            // A move between log directories is finishing. Clients retry with this coordinator.
             Self::Partition(PartitionError::Opening) => ErrorCode::CoordinatorLoadInProgress,
             Self::Partition(
                 PartitionError::NotLeader
@@ -96,7 +96,7 @@ pub(crate) struct InTransaction {
     pub proof: Option<Proof>,
 }
 
-/// The surroundings of a machine's steps.
+/// The context in which a machine runs a step.
 struct Step<'a, K: Kind> {
     node: &'a Node,
     world: Arc<K::World>,
@@ -122,7 +122,7 @@ impl<K: Kind> Hosted<K> {
         Self { partition, epoch, facts, mailbox, inner: Mutex::new(inner) }
     }
 
-    /// Whether this is about a partition as it is led since `epoch`.
+    /// Whether this machine belongs to `partition` in leader epoch `epoch`.
     pub fn is_of(&self, partition: &Arc<Partition>, epoch: LeaderEpoch) -> bool {
         Arc::ptr_eq(&self.partition, partition) && self.epoch == epoch
     }
@@ -142,7 +142,7 @@ impl<K: Kind> Hosted<K> {
         &self.partition
     }
 
-    /// Asks the machine. The answer comes back here, or later as [`Kind::wake`].
+    /// Passes a request to the machine. The response is returned now, or delivered later as [`Kind::wake`].
     pub fn ask(
         &self,
         call: &mut Call<'_>,
@@ -154,7 +154,7 @@ impl<K: Kind> Hosted<K> {
         self.ask_for(call.node, Some(call.context), asked, call.now, call.out)
     }
 
-    /// The same for the node itself. A late answer goes where [`Kind::ANSWERS_DUE`] says.
+    /// Like `ask`, for the node's own requests. [`Kind::ANSWERS_DUE`] decides where a deferred response goes.
     pub fn ask_as_node(
         &self,
         node: &Node,
@@ -175,7 +175,7 @@ impl<K: Kind> Hosted<K> {
         out: &mut Outbox,
     ) -> Option<K::Response> {
         let mut inner = self.inner.lock();
-        // A machine that panics is not used again: it is loaded anew.
+        // If the machine panics, the state stays `Failed` and the machine is reloaded.
         let mut shard = match std::mem::replace(&mut inner.state, State::Failed) {
             State::Active(shard) => shard,
             State::Left => {
@@ -221,7 +221,7 @@ impl<K: Kind> Hosted<K> {
         })
     }
 
-    /// Appends a marker, and tells the machine.
+    /// Appends a marker, and notifies the machine.
     ///
     /// # Errors
     /// Nothing was appended. The code is that of a Produce.
@@ -248,7 +248,8 @@ impl<K: Kind> Hosted<K> {
         Ok(promise)
     }
 
-    /// Does the work that is due: loads, hears news, keeps deadlines, and sends what rests on committed records.
+    /// Does the work that is due: loads the log, delivers notifications, fires timers, and sends the responses whose
+    /// records are committed.
     pub fn attend(self: &Arc<Self>, node: &Node, now: Now, out: &mut Outbox) {
         let mut inner = self.inner.lock();
         let step = &mut Step { node, world: K::world(node, None), now, out };
@@ -282,17 +283,17 @@ impl<K: Kind> Hosted<K> {
         Effect::schedule(K::due(self.index()), None)
     }
 
-    /// The log was read: the machine can be asked.
+    /// Activates the machine after its log was read.
     fn begin(&self, inner: &mut Inner<K>, loader: Loader<K>, step: &mut Step<'_, K>) {
         let high_watermark = match self.partition.committed_end(self.epoch) {
             Ok(high_watermark) => high_watermark,
-            // It has moved to another folder meanwhile.
+            // The replica has moved to another log directory meanwhile.
             Err(PartitionError::Opening) => {
                 inner.state =
                     State::Waits { until_ms: step.now.monotonic_ms.saturating_add(LOAD_AGAIN_MS) };
                 return;
             }
-            // It was lost meanwhile.
+            // The broker has lost the partition meanwhile.
             Err(_) => {
                 inner.state = State::Left;
                 return;
@@ -302,10 +303,10 @@ impl<K: Kind> Hosted<K> {
         self.work(inner, shard, step);
     }
 
-    /// The work of a loaded machine that no request starts.
+    /// Does a loaded machine's background work.
     fn work(&self, inner: &mut Inner<K>, mut shard: Box<Shard<K>>, step: &mut Step<'_, K>) {
         let Ok(mut replies) = self.settle(&mut shard, step) else {
-            // Nothing of it will be committed any more.
+            // None of the pending records will be committed now.
             inner.state = State::Left;
             return self.send(shard.unload(), step.out);
         };
@@ -321,7 +322,7 @@ impl<K: Kind> Hosted<K> {
         self.send(replies, step.out);
     }
 
-    /// Whether a timer of the machine has ended and was not worked on yet.
+    /// Whether the machine has an expired timer that was not handled yet.
     pub fn is_due(&self, now: Now) -> bool {
         match &self.inner.lock().state {
             State::Active(shard) => {
@@ -331,10 +332,10 @@ impl<K: Kind> Hosted<K> {
         }
     }
 
-    /// The machine is told of something soon.
+    /// Queues notifications for the machine.
     pub fn tell(&self, news: &[K::News], out: &mut Outbox) {
         let mut inner = self.inner.lock();
-        // That something changed need not be said twice.
+        // Skip notifications that are already queued.
         let fresh = news.iter().filter(|one| !inner.news.contains(one)).cloned();
         let fresh: Vec<_> = fresh.collect();
         inner.news.extend(fresh);
@@ -343,14 +344,15 @@ impl<K: Kind> Hosted<K> {
         }
     }
 
-    /// Lets `look` see the machine, if it is loaded.
+    /// Calls `look` with the machine, if it is loaded.
     pub fn with_machine(&self, look: impl FnOnce(&K)) {
         if let State::Active(shard) = &self.inner.lock().state {
             look(shard.machine());
         }
     }
 
-    /// The partition is not led here any more: the requests that wait are sent to the new coordinator.
+    /// Unloads the machine, because this broker no longer leads the partition. Waiting requests get an error that
+    /// redirects their clients to the new coordinator.
     pub fn leave(&self, out: &mut Outbox) {
         let before = std::mem::replace(&mut self.inner.lock().state, State::Left);
         if let State::Active(shard) = before {
@@ -358,7 +360,7 @@ impl<K: Kind> Hosted<K> {
         }
     }
 
-    /// Puts the decisions of a step into the log. Returns the answers that need not wait for it.
+    /// Appends the records of a step. Returns the responses that need not wait for the commit.
     fn carry_out(
         &self,
         shard: &mut Shard<K>,
@@ -376,13 +378,13 @@ impl<K: Kind> Hosted<K> {
                 Err(error) => shard.append_failed(step.now, &step.world, error.code()),
             });
         }
-        // If it went out of service meanwhile, this is attended to anyway.
+        // If the partition went out of service meanwhile, `attend` runs anyway and handles the error.
         replies.extend(self.settle(shard, step).unwrap_or_default());
         replies
     }
 
-    /// Delivers the effects and returns the answers that rest on committed records. While there are others, this is
-    /// attended to at the next commit.
+    /// Delivers the effects and returns the responses whose records are committed. If others remain, `attend` runs
+    /// again at the next commit.
     fn settle(
         &self,
         shard: &mut Shard<K>,
@@ -448,9 +450,9 @@ impl<K: Kind> Hosted<K> {
         }
     }
 
-    /// Reads the log; the body of a task.
+    /// Reads the log. Runs as a task.
     fn load(&self, now: Now, out: &mut Outbox) {
-        // Also where a bug ends it early: nobody must be told to wait for ever.
+        // The guard ends the loading state even after a panic, so that clients do not wait forever.
         let mut ends = EndsLoading { hosted: self, state: Some(State::Left), out };
         let loaded = loading::load(&self.partition, self.epoch, now, ends.out);
         ends.state = Some(match loaded {
@@ -486,8 +488,8 @@ impl<K: Kind> Hosted<K> {
     }
 }
 
-/// The answers that rest on what is committed up to `end`. There is no open log for a moment while a move
-/// ends, and after it until the first record.
+/// The responses whose records are committed up to `end`. There is no open log for a moment while a move between log
+/// directories finishes, and after it until the first record.
 fn committed<K: Kind>(
     shard: &mut Shard<K>,
     end: Result<EndOffset, PartitionError>,
@@ -498,7 +500,7 @@ fn committed<K: Kind>(
     }
 }
 
-/// Says what loading has come to.
+/// A guard that stores the result of loading when it is dropped.
 struct EndsLoading<'a, K: Kind> {
     hosted: &'a Hosted<K>,
     state: Option<State<K>>,
@@ -518,7 +520,7 @@ impl<K: Kind> Drop for EndsLoading<'_, K> {
 }
 
 impl<K: Kind> Inner<K> {
-    /// Asks to be attended to when something is due next, unless that is known.
+    /// Schedules `attend` for the next deadline, unless it is already scheduled by then.
     fn ask_for_attention(&mut self, partition: i32, out: &mut Outbox) {
         let due_ms = match &self.state {
             State::Active(shard) => shard.next_deadline_ms(),

@@ -11,20 +11,20 @@ use headwater_types::{LeaderEpoch, Now, Offset};
 use std::sync::Arc;
 use thiserror::Error;
 
-/// Read under one hold of the lock, in bytes; a larger batch is taken whole.
+/// The bytes to read each time the lock is taken. A larger batch is read whole.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// Why a machine could not be loaded.
 #[derive(Debug)]
 pub(super) enum LoadError {
-    /// For a reason that may pass: somebody else opens the log, what was to be read next is gone, or
-    /// the disk is full.
+    /// A possibly transient failure: another task is opening the log, the next records were deleted, or the disk is
+    /// full.
     Later,
-    /// The partition is not led here any more.
+    /// This broker no longer leads the partition.
     NotLeader,
-    /// A file could not be read. That may pass.
+    /// A file could not be read. This may be transient.
     Disk(String),
-    /// The log is not what was written, or a record that must not be skipped cannot be decoded.
+    /// The log is corrupt, or a record that must not be skipped cannot be decoded.
     Unreadable(String),
 }
 
@@ -64,7 +64,7 @@ pub(super) fn load<K: Kind>(
     Ok(loader)
 }
 
-/// Applies the next piece of the log. Gives where to go on, if there is more.
+/// Applies the next chunk of the log. Returns the next offset, if there is more.
 fn read_on<K: Kind>(
     partition: &Partition,
     epoch: LeaderEpoch,
@@ -72,7 +72,7 @@ fn read_on<K: Kind>(
     now: Now,
     loader: &mut Loader<K>,
 ) -> Result<Option<Offset>, ReadFailure> {
-    // Also what is not committed yet: no other leader can take it back without a new epoch.
+    // Read uncommitted records too, because no other leader can truncate them without a new epoch.
     let read = partition.with_log(epoch, now, |view| {
         let from = at.unwrap_or(view.ends.log_start);
         let limit =
@@ -96,10 +96,11 @@ fn load_error(failure: &ReadFailure) -> LoadError {
     match failure {
         ReadFailure::Partition(
             PartitionError::Opening
-            // The partition may not have applied the metadata yet. If it is led elsewhere, the metadata ends the loading.
+            // The partition may not have applied the metadata yet. If another broker leads it, the metadata update
+            // cancels the loading.
             | PartitionError::NotLeader
             | PartitionError::UnknownEpoch { .. }
-            // Retention or a client took away what was to be read: begin anew.
+            // Retention or a client deleted the next records, so start over.
             | PartitionError::Read(ReadError::OutOfRange { .. }),
         ) => LoadError::Later,
         ReadFailure::Partition(PartitionError::Open(OpenError::Disk(error))) if error.is_full() => {

@@ -1,8 +1,8 @@
 //! Hosts state machines that live in internal topics: groups, transactions and the state of share groups.
 //!
-//! A key belongs to the partition that its hash falls upon, and the leader of that partition coordinates it. A
-//! [`Coordinator`] holds a [`Hosted`] machine for each partition that this broker leads, and follows the metadata. Work
-//! without a request (a timer, the end of loading, a commit) comes in through [`Coordinator::attend`].
+//! A key's hash selects a partition, and the leader of that partition coordinates the key. A [`Coordinator`] holds a
+//! [`Hosted`] machine for each partition that this broker leads, and follows the metadata. Work without a request (a
+//! timer, the end of loading, a commit) enters through [`Coordinator::attend`].
 
 mod hosted;
 mod loading;
@@ -26,7 +26,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A machine that a node can host, and its ties to the node.
+/// A state machine that a node can host, and its hooks into the node.
 pub(crate) trait Kind:
     Machine<Record: Send, Response: Send, Event: Send, News: Clone + PartialEq + Send>
     + Default
@@ -36,19 +36,20 @@ pub(crate) trait Kind:
     /// The topic that holds its records.
     const TOPIC: &'static str;
 
-    /// If it is set, late answers go to [`Coordinator::take_answers`] and this work is due. Else they go to parked requests.
+    /// If set, deferred responses are queued for [`Coordinator::take_answers`] and this work is scheduled. Otherwise
+    /// they go to parked requests.
     const ANSWERS_DUE: Option<Due> = None;
 
     /// Whether a record that cannot be decoded is skipped. Otherwise its partition is not loaded.
     const SKIPS_UNREADABLE: bool = true;
 
-    /// The answer of a partition that is not loaded because its log cannot be read.
+    /// The error for a partition that is not loaded because its log cannot be read.
     const UNREADABLE_ERROR: ErrorCode = ErrorCode::NotCoordinator;
 
-    /// The work that attends to the machine of a partition.
+    /// The work item that runs `attend` for a partition's machine.
     fn due(partition: i32) -> Due;
 
-    /// Carries an answer to a parked request.
+    /// Wraps a response for delivery to a parked request.
     fn wake(partition: i32, response: Self::Response) -> Wake;
 
     /// The cluster as the machine sees it now, on behalf of a request's sender if there is one.
@@ -68,7 +69,7 @@ type Mailbox<K> = Arc<Mutex<Replies<<K as Machine>::Response>>>;
 
 /// The machines of one kind on this broker.
 pub(crate) struct Coordinator<K: Kind> {
-    /// By the number of their partition.
+    /// By partition index.
     hosted: ArcSwap<BTreeMap<i32, Arc<Hosted<K>>>>,
     facts: Arc<Facts>,
     mailbox: Mailbox<K>,
@@ -87,32 +88,32 @@ impl<K: Kind> Coordinator<K> {
     /// The machine of a partition.
     ///
     /// # Errors
-    /// The code for a partition that is not led here.
+    /// This broker does not lead the partition.
     pub fn hosted(&self, partition: i32) -> Result<Arc<Hosted<K>>, ErrorCode> {
         self.hosted.load().get(&partition).map(Arc::clone).ok_or(ErrorCode::NotCoordinator)
     }
 
-    /// The machines of all partitions that are led here.
+    /// The machines of all partitions that this broker leads.
     pub fn all(&self) -> Vec<Arc<Hosted<K>>> {
         self.hosted.load().values().map(Arc::clone).collect()
     }
 
-    /// Something is due at one partition.
+    /// Does the work that is due for one partition.
     pub fn attend(&self, node: &Node, partition: i32, now: Now, out: &mut Outbox) {
-        // It may be led elsewhere by now.
+        // Another broker may lead it by now.
         if let Some(hosted) = self.hosted.load().get(&partition) {
             hosted.attend(node, now, out);
         }
     }
 
-    /// The partitions whose machines have timers that have ended.
+    /// The partitions whose machines have expired timers.
     pub fn due(&self, now: Now) -> Vec<i32> {
         let hosted = self.hosted.load();
         hosted.iter().filter(|(_, hosted)| hosted.is_due(now)).map(|(index, _)| *index).collect()
     }
 
-    /// The metadata has changed: hosts the partitions that are led here since, and gives the others up. The caller applies
-    /// one image after the other.
+    /// Applies a metadata change: hosts the partitions that this broker now leads, and unloads the others. The caller
+    /// applies one image at a time.
     pub fn follow(&self, me: BrokerId, view: &View, delta: &Delta, out: &mut Outbox) {
         if Self::is_concerned(delta) {
             self.take_up_led(me, view, out);
@@ -148,7 +149,8 @@ impl<K: Kind> Coordinator<K> {
             }
             after.insert(index.0, hosted);
         }
-        // Before a request can find the new ones, because these read all that the old ones have written.
+        // Unload the old machines before publishing the new ones, which must read everything that the old ones have
+        // written.
         for (index, hosted) in &*before {
             if after.get(index).is_none_or(|new| !Arc::ptr_eq(new, hosted)) {
                 hosted.leave(out);

@@ -1,4 +1,4 @@
-//! Which partition of an internal topic a key belongs to, and how these topics are made.
+//! Maps keys to partitions of internal topics, and defines how these topics are created.
 
 use headwater_metadata::command::NewTopic;
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
@@ -9,7 +9,7 @@ use headwater_types::{BrokerId, PartitionIndex};
 
 pub use headwater_metadata::decide::{OFFSETS_TOPIC, TRANSACTIONS_TOPIC};
 
-/// The broker that coordinates a group by this metadata, if one does.
+/// A group's coordinator according to this metadata, if it has one.
 pub fn coordinator_of(image: &Image, group: &str) -> Option<BrokerId> {
     leader_of(image, OFFSETS_TOPIC, group)
 }
@@ -30,16 +30,16 @@ pub(crate) fn partition_in(image: &Image, topic: &str, key: &str) -> i32 {
     partition_of(key, image.topic_named(topic).map_or(1, |topic| topic.partition_count()))
 }
 
-/// The partition for a key among so many, as every Kafka broker computes it.
+/// The partition for a key, given the partition count, as every Kafka broker computes it.
 pub(crate) fn partition_of(key: &str, partitions: usize) -> i32 {
     let partitions = i32::try_from(partitions).unwrap_or(i32::MAX).max(1);
-    // The one number without a positive counterpart counts as 0.
+    // `i32::MIN` has no absolute value, and counts as 0.
     java::hash(key).checked_abs().unwrap_or(0) % partitions
 }
 
-/// The topic of a coordinator as the settings want it; `None` for another name. It has no more replicas than the cluster
-/// has nodes. A node that has not registered yet counts: until it has, the controller refuses to create the topic, and
-/// clients ask again.
+/// The definition of a coordinator's topic according to the settings, or `None` for any other name. It has no more
+/// replicas than the cluster has nodes. Unregistered nodes count too: until they register, the controller rejects the
+/// creation, and clients retry.
 pub(crate) fn internal_topic(name: &str, server: &ServerConfig, image: &Image) -> Option<NewTopic> {
     // All settings of these topics are read-only.
     let settings = || BrokerConfig::resolve(Layers::at_start(server));
@@ -47,7 +47,7 @@ pub(crate) fn internal_topic(name: &str, server: &ServerConfig, image: &Image) -
         OFFSETS_TOPIC => {
             let settings = settings();
             let configs = vec![
-                // As the coordinator writes it, which has a setting of its own for that.
+                // Keep the coordinator's compression, which has its own setting.
                 ("compression.type", "producer".to_owned()),
                 ("segment.bytes", settings.offsets_topic_segment_bytes.to_string()),
             ];
@@ -106,7 +106,7 @@ pub(crate) fn internal_topic(name: &str, server: &ServerConfig, image: &Image) -
 mod tests {
     use super::*;
 
-    /// As seen from Apache Kafka 4.3.1: where its own offsets topic got its first records.
+    /// The expected partitions were observed in the offsets topic of Apache Kafka 4.3.1.
     #[test]
     fn groups_fall_where_kafka_puts_them() {
         for (group, partition) in

@@ -1,4 +1,4 @@
-//! Carries out a leader's answer.
+//! Applies a leader's fetch response.
 
 use super::Held;
 use crate::outbox::Outbox;
@@ -10,7 +10,7 @@ use headwater_protocol::wire::Records;
 use headwater_replication::{EpochEnd, FetchAnswer, FollowerFetch};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Now, Offset};
 
-/// Why a partition has not got on.
+/// Why a partition made no progress.
 #[derive(Debug, thiserror::Error)]
 enum FetchError {
     #[error("the leader answers {}", .0.name())]
@@ -28,14 +28,14 @@ enum FetchError {
     NotFollowed(#[from] NotFollowed),
 }
 
-/// The leader's answer for one partition, with the position that it answers.
+/// The leader's response for one partition, with the fetch position that it refers to.
 pub(super) struct Mention {
     pub partition: Held,
     pub fetch: FollowerFetch,
     pub data: PartitionData,
 }
 
-/// Appends to the logs or cuts them, and returns the outcome for each. May block on the disk.
+/// Appends to the logs or truncates them, and returns the outcome for each. May block on the disk.
 pub(super) fn carry_out(
     mentions: Vec<Mention>,
     now: Now,

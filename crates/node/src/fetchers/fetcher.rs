@@ -1,8 +1,8 @@
-//! Decides when this broker fetches from one other broker, and which partitions it names.
+//! Decides when this broker fetches from one other broker, and which partitions each fetch includes.
 //!
-//! A followed partition is *due*, or it *stands* in the session at the leader, or both if its position has changed.
-//! A fetch names the due ones. An answer ends the standing of those that it mentions, and they are due again: see
-//! [`crate::replica_session`]. If an answer is lost, all are due for a new session.
+//! A followed partition is *due* (the next fetch must include it), *standing* (the leader's session has its position),
+//! or both if its position has changed. A partition in a response stops standing and is due again: see
+//! [`crate::replica_session`]. If a response is lost, all are due for a new session.
 
 use super::Held;
 use super::answer::Mention;
@@ -21,36 +21,36 @@ use headwater_types::{BrokerId, Now, PartitionIndex, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How long a partition rests after its first error, in ms. After an election both brokers
-/// need a moment to learn of it.
+/// A partition's backoff after its first error, in ms. After an election both brokers need a moment to learn of it.
 const PAUSE_MIN_MS: u64 = 20;
 
-/// How long a leader must be unreachable before the operator is told, in ms. A clean restart causes shorter failures.
+/// How long a leader must be unreachable before that is logged, in ms. A clean restart causes shorter failures.
 const OUTAGE_LOGGED_MS: u64 = 1_000;
 
-/// Fetches that an idle follower sends within a broker's session at least. A silent follower leaves the in-sync set.
+/// The minimum number of fetches that an idle follower sends per broker session timeout. A silent follower leaves the
+/// ISR.
 const FETCHES_PER_SESSION_MIN: u64 = 3;
 
-/// How long a partition rests while another thread uses it, in ms.
+/// A partition's backoff while another thread uses it, in ms.
 const BUSY_MS: u64 = 2;
 
-/// How long a partition rests while the throttle allows nothing, in ms.
+/// A partition's backoff while the throttle allows no bytes, in ms.
 const THROTTLED_MS: u64 = 50;
 
-/// After so many errors in a row, about ten seconds, the operator is told.
+/// A failure is logged after this many consecutive errors, which take about ten seconds.
 const ERRORS_LOGGED_AT: u32 = 15;
 
-/// How long the leader may hold a fetch at least, in ms, before another one with new partitions takes its place.
+/// The minimum time that a fetch stays in flight before one with new partitions replaces it, in ms.
 const HELD_MS_MIN: u64 = 20;
 
-/// Bytes by which an answer may exceed what was asked for: the leader gives the first batch whole.
+/// The bytes by which a response may exceed the requested maximum, because the leader returns the first batch whole.
 const BATCH_BYTES_MAX: usize = 512 << 20;
 
-/// How much longer an answer may take than the leader may hold it, in ms: unless it is set, and at least.
+/// The default and the minimum for how much longer than the fetch's maximum wait a response may take, in ms.
 const ANSWER_MS: u64 = 10_000;
 const ANSWER_MS_MIN: u64 = 1_000;
 
-/// After how many errors in a row, and until when, nothing is asked.
+/// A backoff: the number of consecutive errors, and the time until which no fetch is sent.
 #[derive(Clone, Copy, Debug, Default)]
 struct Pause {
     errors: u32,
@@ -73,20 +73,20 @@ enum Contact {
     Failing {
         since_ms: u64,
     },
-    /// The operator was told.
+    /// The outage was logged.
     Lost,
 }
 
 struct Followed {
     partition: Held,
     pause: Pause,
-    /// Whether no fetch has named it yet.
+    /// Whether no fetch has included it yet.
     is_new: bool,
-    /// Whether the throttle counts the answer to its last fetch.
+    /// Whether the response to its last fetch counts against the throttle.
     is_throttled: bool,
 }
 
-/// The positions that the leader was told and has not answered.
+/// The positions that were sent to the leader and have no response yet.
 type Positions = BTreeMap<TopicPartition, FollowerFetch>;
 
 /// The follower's side of its session.
@@ -96,7 +96,7 @@ struct Session {
     /// The epoch of the next fetch.
     epoch: i32,
     standing: Positions,
-    /// Partitions that stand at the leader and are not wanted any more.
+    /// Partitions to remove from the leader's session.
     forgotten: Vec<TopicPartition>,
 }
 
@@ -111,9 +111,9 @@ impl Session {
 enum Flight {
     #[default]
     Idle,
-    /// The request with this number waits for its answer.
+    /// The request with this number is in flight.
     Asked(u64),
-    /// The answer is being carried out.
+    /// The response is being applied.
     Answered,
 }
 
@@ -126,16 +126,16 @@ pub(crate) struct Fetcher {
     records: Flight,
     /// When the last fetch for records was sent.
     asked_ms: u64,
-    /// Whether that fetch has replaced another one. The next one does so only after an answer, so that answers
-    /// come though partitions are added all the time.
+    /// Whether that fetch replaced another one. It is not replaced in turn, so that responses arrive even if partitions
+    /// are added all the time.
     has_replaced: bool,
     reports: Flight,
-    /// The positions in the report that is under way.
+    /// The positions in the report that is in flight.
     reported: Positions,
     last_number: u64,
-    /// Partitions whose position has changed without an answer of the leader, mostly by a sync.
+    /// Partitions whose position has changed without a fetch response, mostly through a sync.
     changed: BTreeSet<TopicPartition>,
-    /// After the leader could not be reached.
+    /// The backoff after the leader could not be reached.
     pause: Pause,
     contact: Contact,
     pause_max_ms: u64,
@@ -158,7 +158,7 @@ impl Fetcher {
         }
     }
 
-    /// Follows a partition, or names it again because its metadata has changed.
+    /// Follows a partition, or includes it in the next fetch again because its metadata has changed.
     pub fn add(&mut self, id: TopicPartition, partition: &Held) {
         if self.followed.is_empty() && self.contact != Contact::Lost {
             // Earlier failures say nothing about a broker that leads again.
@@ -180,7 +180,7 @@ impl Fetcher {
         self.session.forget(id);
     }
 
-    /// A request has ended, perhaps with a problem. Returns the news for the operator.
+    /// Records whether a request reached the leader. Returns the event to log, if there is one.
     pub fn note_contact(
         &mut self,
         leader: BrokerId,
@@ -212,7 +212,7 @@ impl Fetcher {
         self.changed.extend(changed.iter().filter(|id| self.followed.contains_key(id)));
     }
 
-    /// Asks for records, unless that is under way.
+    /// Sends a fetch for records, unless one is in flight.
     pub fn fetch(
         &mut self,
         leader: BrokerId,
@@ -258,7 +258,7 @@ impl Fetcher {
         self.records = self.ask(leader, PeerConnection::Records, request, out);
     }
 
-    /// Names the due partitions that can be fetched now. Also returns when the first of the others can.
+    /// Collects the due partitions that can be fetched now. Also returns the earliest time at which another one can.
     fn name_due(&mut self, settings: &BrokerConfig, now: Now, out: &mut Outbox) -> (Topics, u64) {
         let (mut topics, mut resume_ms) = (Topics::default(), u64::MAX);
         let allowance = self.throttle.allowance(settings.follower_replication_throttled_rate, now);
@@ -299,14 +299,15 @@ impl Fetcher {
         (topics, resume_ms)
     }
 
-    /// Whether the report has waited for its answer as long as a whole fetch. Its connection may be dead without a sign,
-    /// because it is idle while no records come. The next fetch then repeats the report, since producers wait for it.
+    /// Whether the position report has been in flight for as long as a whole fetch. Its connection may have died
+    /// silently, because it is idle while no records arrive. The next fetch then repeats the report, since producers
+    /// wait for it.
     fn is_report_late(&self, now: Now) -> bool {
         let was_held = now.monotonic_ms.saturating_sub(self.asked_ms) >= HELD_MS_MIN;
         matches!(self.reports, Flight::Asked(number) if was_held || number < self.last_number)
     }
 
-    /// Whether the leader may be holding a fetch that lacks a new partition. Begins to open the logs of those.
+    /// Whether the fetch in flight may lack a new partition. Starts opening the logs of new partitions.
     fn misses_new(&self, now: Now, out: &mut Outbox) -> bool {
         let due = self.due.iter().filter_map(|id| self.followed.get(id));
         let new = due.filter(|followed| followed.is_new);
@@ -317,8 +318,8 @@ impl Fetcher {
         self.due.extend(std::mem::take(&mut self.session).standing.into_keys());
     }
 
-    /// Tells the leader the positions that have changed, unless that is under way or the next fetch will tell them.
-    /// The end of a sync comes without the time.
+    /// Reports changed positions to the leader, unless a report is in flight or the next fetch will carry them. `now`
+    /// is `None` after a sync, because completions carry no time.
     pub fn report(&mut self, leader: BrokerId, me: &Me, now: Option<Now>, out: &mut Outbox) {
         if self.reports != Flight::Idle || self.records == Flight::Idle || !self.is_reachable() {
             return;
@@ -378,13 +379,13 @@ impl Fetcher {
         }
     }
 
-    /// Whether the answer to a request is still wanted.
+    /// Whether the fetcher still expects the response to a request.
     pub fn awaits(&mut self, connection: PeerConnection, number: u64) -> bool {
         *self.flight(connection) == Flight::Asked(number)
     }
 
-    /// An answer has come, or is lost. Returns the parts to carry out. No other request leaves over the connection until
-    /// [`Fetcher::end_answer`].
+    /// Accepts a response, or `None` if it was lost. Returns the parts to apply. No other request is sent on the
+    /// connection until [`Fetcher::end_answer`].
     pub fn begin_answer(
         &mut self,
         connection: PeerConnection,
@@ -406,7 +407,7 @@ impl Fetcher {
             for data in topic.partitions {
                 let partition = PartitionIndex(data.partition_index);
                 let id = TopicPartition { topic: topic.topic_id, partition };
-                // Each partition counts once.
+                // Ignore duplicates of a partition.
                 if let Some((fetch, followed)) = positions.remove(&id).zip(self.followed.get(&id)) {
                     if let Some(records) = data.records.as_ref().filter(|_| followed.is_throttled) {
                         self.throttle.take(records.length());
@@ -422,7 +423,7 @@ impl Fetcher {
                 self.session.id = response.session_id;
                 self.session.epoch = next_epoch(self.session.epoch);
             }
-            // The leader may not have learnt these.
+            // The leader may not have received these positions.
             _ => {
                 self.due.extend(std::mem::take(&mut self.reported).into_keys());
             }
@@ -430,7 +431,7 @@ impl Fetcher {
         mentions
     }
 
-    /// A part of an answer was carried out.
+    /// Records that a partition's response was applied.
     pub fn succeeded(&mut self, connection: PeerConnection, id: TopicPartition) {
         if let (PeerConnection::Records, Some(followed)) = (connection, self.followed.get_mut(&id))
         {
@@ -439,7 +440,7 @@ impl Fetcher {
         }
     }
 
-    /// A part of an answer was an error, or could not be carried out. Returns whether the operator is to be told.
+    /// Records that a partition's response was an error, or could not be applied. Returns whether to log the failure.
     pub fn failed(&mut self, id: TopicPartition, now: Now) -> bool {
         let Some(followed) = self.followed.get_mut(&id) else { return false };
         followed.pause.begin(self.pause_max_ms, now);
@@ -447,7 +448,7 @@ impl Fetcher {
         followed.pause.errors == ERRORS_LOGGED_AT
     }
 
-    /// All parts of the answer were carried out.
+    /// Frees the connection after the whole response was applied.
     pub fn end_answer(&mut self, connection: PeerConnection) {
         *self.flight(connection) = Flight::Idle;
         self.has_replaced &= connection != PeerConnection::Records;

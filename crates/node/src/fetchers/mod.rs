@@ -1,11 +1,11 @@
 //! Copies the records of partitions that other brokers lead.
 //!
-//! There is a [`Fetcher`] for each broker that leads a partition held here. It has one fetch under way that
-//! brings records, which the leader holds until there are some. If a sync of this broker ends meanwhile, a
-//! report tells the leader at once, over another connection: with `durability=fsync` a producer waits for
-//! that. Both are Kafka's Fetch, and the leader treats them alike.
+//! There is a [`Fetcher`] for each broker that leads a local partition. It has one fetch for records in flight, which
+//! the leader delays until it has some. If a local sync completes meanwhile, the fetcher reports the new position at
+//! once on another connection, because with `durability=fsync` a producer waits for it. Both requests are Kafka's
+//! Fetch, and the leader treats them alike.
 //!
-//! Nothing here does I/O: requests leave as [`Effect::Ask`], and [`Node::answered`] takes the answers.
+//! Nothing here does I/O: requests leave as [`Effect::Ask`], and [`Node::answered`] receives the responses.
 
 mod answer;
 mod fetcher;
@@ -30,23 +30,25 @@ use std::sync::Arc;
 /// All fetchers of a broker.
 #[derive(Default)]
 pub(crate) struct Fetchers {
-    /// One stays when nothing is left to fetch, because the numbers of its fetches must go on to rise.
+    /// A fetcher stays when it has nothing left to fetch, because its fetch numbers must keep increasing.
     by_leader: Mutex<BTreeMap<BrokerId, Fetcher>>,
     /// Partitions with a new position that their leaders may wait for. The lock is held for one
     /// insertion, never while another one is taken.
     changed: Mutex<BTreeSet<TopicPartition>>,
-    /// Partitions that have followed the start of their leader or manifest, and not made it durable. A task is on its way for them.
+    /// Partitions whose log start has advanced to that of their leader or manifest, but is not durable yet. A task is
+    /// queued for them.
     unwritten_starts: Mutex<BTreeMap<TopicPartition, Held>>,
     throttle: Arc<ReplicationThrottle>,
 }
 
 impl Fetchers {
-    /// The position of a partition has changed without an answer of its leader, mostly by a sync.
+    /// Records that a partition's position has changed without a fetch response, mostly through a sync.
     pub fn note_changed(&self, partition: TopicPartition) {
         self.changed.lock().insert(partition);
     }
 
-    /// Has a task make a partition's log start durable, together with all others that come until it runs.
+    /// Queues a task that makes a partition's log start durable, together with all others that are added before it
+    /// runs.
     pub fn write_start(self: Arc<Self>, partition: &Held, out: &mut Outbox) {
         let mut unwritten = self.unwritten_starts.lock();
         let has_task = !unwritten.is_empty();
@@ -58,7 +60,7 @@ impl Fetchers {
         let task = Box::new(move |out: &mut Outbox| {
             let unwritten = std::mem::take(&mut *self.unwritten_starts.lock());
             let partitions = Vec::from_iter(unwritten.into_values());
-            // After an error the leader names its start again, and housekeeping logs the error.
+            // After an error the leader sends its log start again, and housekeeping logs the error.
             if log_starts::write(&partitions).is_ok() {
                 partitions.iter().for_each(|partition| partition.wake_deleters(out));
                 for leader in self.leaders() {
@@ -109,15 +111,15 @@ impl Fetchers {
         }
     }
 
-    /// Leaders that a partition held here follows.
+    /// The leaders that have a fetcher.
     fn leaders(&self) -> Vec<BrokerId> {
         self.by_leader.lock().keys().copied().collect()
     }
 }
 
 impl Node {
-    /// Sends the next fetch to the leader of partitions that this broker follows, unless one is under way.
-    /// An [`Effect::Replicate`] asks for this call.
+    /// Sends the next fetch to the leader of partitions that this broker follows, unless one is in flight. An
+    /// [`Effect::Replicate`] requests this call.
     pub fn replicate(&self, leader: BrokerId, now: Now, out: &mut Outbox) {
         let view = self.view();
         let Some(me) = Me::of(&view.image, self.me(), self.incarnation()) else { return };
@@ -128,7 +130,7 @@ impl Node {
         }
     }
 
-    /// Looks at all leaders: an earlier fetch may have found nothing that it could ask for.
+    /// Tries to fetch from every leader, because an earlier attempt may have found no partition ready.
     pub(crate) fn replicate_all(&self, now: Now, out: &mut Outbox) {
         self.report_changes(out);
         for leader in self.fetchers.leaders() {
@@ -150,7 +152,7 @@ impl Node {
         }
     }
 
-    /// A leader has answered a fetch, or cannot be reached for the reason given.
+    /// Handles a fetch response, or the reason why the leader is unreachable.
     pub(crate) fn fetch_answered(
         &self,
         leader: BrokerId,
@@ -203,12 +205,12 @@ impl Node {
     }
 }
 
-/// The address at which a broker takes requests of other brokers.
+/// A broker's address for inter-broker requests.
 pub(crate) fn address_of(image: &Image, broker: BrokerId, listener: &str) -> Option<(String, u16)> {
     let endpoints = &image.broker(broker)?.endpoints;
     let endpoint = endpoints.iter().find(|endpoint| *endpoint.name == *listener)?;
     Some((endpoint.host.to_string(), endpoint.port))
 }
 
-/// A partition that is followed, for the fetcher to hold.
+/// A fetcher's reference to a followed partition.
 type Held = Arc<Partition>;

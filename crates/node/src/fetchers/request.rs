@@ -8,11 +8,12 @@ use headwater_protocol::messages::fetch::{
 };
 use headwater_types::{BrokerId, TopicPartition, Uuid};
 
-/// This broker, as its fetches name it.
+/// This broker's identity in its fetches.
 pub(super) struct Me(ReplicaIdentity);
 
 impl Me {
-    /// `None` until the metadata knows this run of the broker. An earlier run may have held more than this one.
+    /// `None` until this incarnation of the broker is registered in the metadata. An earlier one may have had more
+    /// records.
     pub fn of(image: &Image, me: BrokerId, incarnation: Option<Uuid>) -> Option<Self> {
         let registration =
             image.broker(me).filter(|known| Some(known.incarnation_id) == incarnation)?;
@@ -24,7 +25,7 @@ impl Me {
     }
 }
 
-/// The topics of a request in the making.
+/// The topics of a request that is being built.
 #[derive(Default)]
 pub(super) struct Topics(Vec<FetchTopic>);
 

@@ -1,4 +1,4 @@
-//! A request's way to the groups it is about, and the answers' way back.
+//! Routes a request to the groups that it names, and collects their responses.
 
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
@@ -11,7 +11,7 @@ use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Takes the answer to an API out of what groups say; they say nothing else.
+/// Extracts one API's variant from a group response. Groups never respond with another variant.
 macro_rules! answer_to {
     ($api:ident) => {
         |response| match response {
@@ -26,7 +26,7 @@ pub(crate) use answer_to;
 pub(crate) trait GroupApi: Into<AnyApi> {
     type Response: 'static;
 
-    /// `None` for an answer of the other family.
+    /// `None` for a response of the other family.
     fn own(response: AnyResponse) -> Option<Self::Response>;
 }
 
@@ -52,7 +52,7 @@ impl GroupApi for ShareApi {
     }
 }
 
-/// Asks about one share group. `finish` makes the response, or closes the connection.
+/// Sends a request to one share group. `finish` builds the response, or closes the connection.
 pub(crate) fn ask_share_group<T: 'static>(
     call: &mut Call<'_>,
     group: &str,
@@ -65,7 +65,7 @@ pub(crate) fn ask_share_group<T: 'static>(
     })
 }
 
-/// Asks about one group, if the sender may do `operation` to it; `pick` is made by [`answer_to`].
+/// Sends a request to one group, if the sender may perform `operation` on it. [`answer_to`] makes `pick`.
 pub(crate) fn ask<T: 'static>(
     call: &mut Call<'_>,
     operation: Operation,
@@ -77,7 +77,7 @@ pub(crate) fn ask<T: 'static>(
         return answered(pick(api.refuse(ErrorCode::GroupAuthorizationFailed)));
     }
     let partition = call.group_partition(group);
-    // A rebalance may take minutes, and the member may lose its right meanwhile.
+    // A rebalance may take minutes, and the member may lose its permission meanwhile.
     let may_wait_long = matches!(api, Api::JoinGroup(_) | Api::SyncGroup(_));
     let refusal = (may_wait_long && call.node.rights.has_acls())
         .then(|| (group.to_owned(), api.refuse(ErrorCode::GroupAuthorizationFailed)));
@@ -87,14 +87,14 @@ pub(crate) fn ask<T: 'static>(
     })
 }
 
-/// Groups that one request is answered about.
+/// The maximum number of groups in one response.
 const GROUPS_ANSWERED_MAX: usize = 100_000;
 
-/// Asks about several groups, each where it is coordinated. `api` makes a request about some of them,
-/// `pick` takes what is said of each out of a response, and `finish` makes one answer of all that.
+/// Sends a request about several groups to their coordinator partitions. `api` builds the request for some of the
+/// groups, `pick` extracts the per-group results from a response, and `finish` merges them.
 ///
-/// A group that is named again and again is told of once. Kafka does so for DeleteGroups alone; but then
-/// a small request can demand a giant answer.
+/// A repeated group appears only once in the response. Kafka deduplicates only for DeleteGroups, which lets a small
+/// request cause a huge response.
 pub(crate) fn ask_about<G: Send + 'static, T: 'static>(
     call: &mut Call<'_>,
     operation: Operation,
@@ -108,7 +108,7 @@ pub(crate) fn ask_about<G: Send + 'static, T: 'static>(
     })
 }
 
-/// The same for either family. `then` may have the request wait for more.
+/// Like `ask_about`, for any `GroupApi`. `then` may park the request again.
 pub(crate) fn ask_about_then<A: GroupApi + 'static, G: Send + 'static, T: 'static>(
     call: &mut Call<'_>,
     operation: Operation,
@@ -143,8 +143,8 @@ pub(crate) fn ask_about_then<A: GroupApi + 'static, G: Send + 'static, T: 'stati
     })
 }
 
-/// Asks the groups of several partitions; `finish` makes one answer of their responses, or closes the
-/// connection. The groups keep the deadlines: of sessions, of rebalances.
+/// Sends requests to the groups of several partitions. `finish` merges the responses, or closes the connection. There
+/// is no deadline here, because the groups enforce their session and rebalance timeouts.
 pub(crate) fn ask_each<T: 'static>(
     call: &mut Call<'_>,
     asked: BTreeMap<i32, Api>,
@@ -153,7 +153,7 @@ pub(crate) fn ask_each<T: 'static>(
     ask_until(call, None, asked, finish)
 }
 
-/// The same, but `finish` gets those responses alone that have come until the deadline.
+/// Like `ask_each`, but `finish` gets only the responses that arrive before the deadline.
 pub(crate) fn ask_until<T: 'static>(
     call: &mut Call<'_>,
     deadline_ms: Option<u64>,
@@ -163,7 +163,7 @@ pub(crate) fn ask_until<T: 'static>(
     ask_groups(call, deadline_ms, asked, None, |call, responses| answered(finish(call, responses)))
 }
 
-/// Asks about one group. `then` may have the request wait for more.
+/// Sends a request to one group. `then` may park the request again.
 pub(crate) fn ask_then<T: 'static>(
     call: &mut Call<'_>,
     group: &str,
@@ -174,7 +174,7 @@ pub(crate) fn ask_then<T: 'static>(
     ask_groups(call, None, asked, None, |call, responses| then(call, responses.into_iter().next()))
 }
 
-/// Asks the groups of one partition on behalf of a producer. Their records belong to its transaction.
+/// Sends a producer's request to the groups of one partition. The resulting records belong to its transaction.
 pub(crate) fn ask_in_transaction<T: 'static>(
     call: &mut Call<'_>,
     asked: (i32, Api),
@@ -193,7 +193,7 @@ fn ask_groups<A: GroupApi + 'static, T: 'static>(
     transaction: Option<InTransaction>,
     finish: impl FnOnce(&mut Call<'_>, Vec<A::Response>) -> Answer<T> + Send + 'static,
 ) -> Answer<T> {
-    // Another broker may coordinate by now. Members would go on to read their partitions beside its members.
+    // Another broker may be the coordinator by now. Our members would keep reading the same partitions as its members.
     if call.node.is_left_behind() {
         return Answer::Close;
     }
@@ -231,7 +231,7 @@ type Finish<R, T> = Box<dyn FnOnce(&mut Call<'_>, Vec<R>) -> Answer<T> + Send>;
 struct AwaitGroups<A: GroupApi, T> {
     /// By partition; `None` until it has answered.
     responses: BTreeMap<i32, Option<AnyResponse>>,
-    /// How many have not.
+    /// The number of outstanding responses.
     open: usize,
     /// Taken when it is called.
     finish: Option<Finish<A::Response, T>>,

@@ -1,7 +1,7 @@
 //! This broker as the coordinator of groups.
 //!
-//! [`crate::coordinators`] hosts the groups of each partition of `__consumer_offsets` that is led here. A request finds its
-//! way there by [`ask`], and waits as a parked one for the answer.
+//! [`crate::coordinators`] hosts the groups of each `__consumer_offsets` partition that this broker leads. [`ask`]
+//! routes a request there, and parks it until the response is ready.
 
 mod ask;
 mod states;
@@ -70,7 +70,7 @@ impl Kind for AllGroups {
 }
 
 impl Coordinator<AllGroups> {
-    /// If the ACLs have changed, a regular expression may find other topics for its member.
+    /// Notifies the groups of an ACL change, because a member's regex subscription may now match other topics.
     pub fn tell_of_acls(&self, old: &Acls, new: &Acls, out: &mut Outbox) {
         if old != new {
             let news = [AnyNews::Cluster(News::TopicsChanged)];
@@ -87,7 +87,7 @@ impl Coordinator<AllGroups> {
     }
 }
 
-/// Makes the ids of members: a seed is drawn at the start, and then counted on.
+/// Generates member ids from a counter and a random seed that is chosen at startup.
 pub(crate) struct MemberIds {
     seed: u64,
     count: AtomicU64,
@@ -98,7 +98,7 @@ impl MemberIds {
         Self { seed, count: AtomicU64::new(0) }
     }
 
-    /// Bits that no request was given before, and that nobody can guess from those of another.
+    /// An id that was never handed out before.
     pub fn fresh(&self) -> Uuid {
         let count = self.count.fetch_add(1, Ordering::Relaxed);
         let half = |salt: u64| {

@@ -15,16 +15,17 @@ use std::sync::Arc;
 
 const NOT_CHANGED: &str = "the state of a share partition cannot be initialised, reset or deleted";
 
-/// A change whose steps are under way.
+/// A change whose steps are in flight.
 struct Running {
-    /// The partition of the offsets topic, and its leader epoch. A later machine numbers its changes anew.
+    /// The partition of the offsets topic, and its leader epoch. The machine of a later epoch restarts the numbering of
+    /// changes.
     from: (i32, LeaderEpoch),
     number: u64,
     /// The number of steps that have not ended, and the failures so far.
     results: Mutex<(usize, Failures)>,
 }
 
-/// Submits all steps. The machine gets one piece of news when the last has ended.
+/// Submits all steps. The machine gets one notification when the last has ended.
 pub(super) fn change(node: &Node, from: &Hosted<AllGroups>, change: StateChange, out: &mut Outbox) {
     // Without its log the coordinator sends nothing, and the machine's timer ends the change.
     let Ok(end) = from.partition().committed_end(from.epoch()) else { return };

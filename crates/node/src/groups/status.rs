@@ -1,4 +1,4 @@
-//! Figures of the groups coordinated here, for metrics: so that nobody needs an exporter for lag.
+//! Metrics of the groups that this broker coordinates, so that no separate lag exporter is needed.
 
 use crate::coordinators::{Coordinator, Hosted};
 use crate::node::View;
@@ -9,13 +9,13 @@ use headwater_protocol::wire::Str;
 use headwater_types::{Now, Offset};
 use std::collections::BTreeMap;
 
-/// Offsets told one by one in all; behind them groups are told of without their offsets. A page of
-/// metrics must not hold up commits for long, nor grow without end.
+/// The maximum total number of offsets to report. Further groups are reported without offsets. A metrics page must not
+/// block commits for long, or grow without bound.
 const OFFSETS_MAX: usize = 20_000;
-/// Groups told one by one.
+/// The maximum number of groups to report individually.
 const GROUPS_MAX: usize = 10_000;
 
-/// Logs that one look has opened at most, so that the next one can tell how far behind groups are.
+/// The maximum number of logs that one scrape opens, so that the next scrape can report their lag.
 const OPENED_MAX: usize = 1_000;
 
 /// Up to this lag the broker checks whether the offsets hold any record. Older ones may not be in memory.
@@ -32,29 +32,29 @@ pub struct GroupStatus {
     pub state: &'static str,
     /// How many members it has.
     pub members: usize,
-    /// How far it has come; `None` where there is too much to tell, and for a share group.
+    /// Its committed offsets. `None` if there are too many to report, and for a share group.
     pub offsets: Option<Vec<OffsetStatus>>,
 }
 
-/// How far a group has come in one partition.
+/// A group's committed offset and lag in one partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OffsetStatus {
     /// The topic's name.
     pub topic: Str,
-    /// The partition in it.
+    /// The partition index.
     pub partition: i32,
     /// The next offset that the group will read.
     pub committed: i64,
-    /// Committed records that it has not read; `None` where this broker does not know the log's end:
-    /// another one leads it, or nobody has touched it since the start. Then it is being opened now.
-    /// It is also `None` if the committed offset lies beyond the log's end.
+    /// Committed records that the group has not read. `None` if this broker does not know the log end: another broker
+    /// leads the partition, or the log was unused since startup and is only being opened now. Also `None` if the
+    /// committed offset is beyond the log end.
     pub lag: Option<i64>,
 }
 
 /// All groups of a broker.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct GroupStatuses {
-    /// The first of them, by partition and id.
+    /// The groups up to a limit, ordered by partition and id.
     pub groups: Vec<GroupStatus>,
     /// How many there are, by type and state.
     pub counts: BTreeMap<(&'static str, &'static str), usize>,
@@ -63,8 +63,8 @@ pub struct GroupStatuses {
 }
 
 impl Coordinator<AllGroups> {
-    /// The groups as they stand, and for each the number of its offsets that are out of range. Logs that nobody has
-    /// touched since the start are opened beside it.
+    /// The current state of the groups, and the number of out-of-range offsets of each. Logs that were unused since
+    /// startup are opened in the background.
     pub fn statuses(
         &self,
         view: &View,

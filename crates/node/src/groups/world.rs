@@ -13,7 +13,7 @@ use headwater_types::{PartitionIndex, TopicId};
 use std::sync::Arc;
 
 impl View {
-    /// Looks up the numbers that are set for one group. They were checked when they were set.
+    /// Looks up a group's integer configs. They were validated when they were set.
     fn group_configs(&self, group: &str) -> impl Fn(&str) -> Option<i32> {
         let set = self
             .image
@@ -93,8 +93,8 @@ impl World for View {
     }
 }
 
-/// The cluster as one who asks may see it: an expression must not find what its sender may not name. As
-/// in Kafka it counts for the whole group who has it held against the topics.
+/// The cluster as a request's sender may see it: a regex must not match topics that the sender may not describe. As in
+/// Kafka, the permissions of the member that triggers the matching apply to the whole group.
 pub(super) struct SeenBy {
     pub view: Arc<View>,
     pub rights: Arc<Rights>,
@@ -140,7 +140,7 @@ impl World for SeenBy {
     }
 }
 
-/// What groups run by.
+/// The group coordinator's part of the broker's settings.
 pub(crate) fn settings(broker: &BrokerConfig) -> Settings {
     let policy = broker.group_consumer_migration_policy.to_ascii_lowercase();
     Settings {

@@ -1,4 +1,4 @@
-//! The copy of a replica in another log folder: a [`Follower`] whose leader is the replica itself.
+//! The copy of a replica in another log directory: a [`Follower`] whose leader is the replica itself.
 
 use super::MoveError;
 use crate::partition::{PartitionError, epoch_end};
@@ -12,14 +12,14 @@ use headwater_replication::{FetchAnswer, Follower, LogPosition, Step};
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset};
 use std::sync::Arc;
 
-/// Read and appended at once, in bytes; a larger batch is taken whole.
+/// The bytes to read and append at a time. A larger batch is copied whole.
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// The log that was copied so far. The first records create it.
 #[derive(Default)]
 pub(crate) struct Copy(Option<FutureLog>);
 
-/// The replica's answer to its copy.
+/// The replica's response to one fetch by its copy.
 pub(crate) struct Piece {
     answer: FetchAnswer,
     read: Option<Read>,
@@ -69,7 +69,7 @@ impl Copy {
         }
     }
 
-    /// Appends a piece, or cuts the copy as the replica was cut. `create` makes the log, from its first offset on.
+    /// Appends a chunk, or truncates the copy to match the replica. `create` makes the log with the given start offset.
     pub fn follow(
         &mut self,
         Piece { answer, read, producers, config, source }: Piece,
@@ -94,7 +94,8 @@ impl Copy {
                 }
                 for slice in read.into_iter().flat_map(|read| read.slices) {
                     let bytes = bytes_of(slice)?;
-                    // The bytes may be newer records that do not follow the copy's. The next fetch finds the cut.
+                    // The bytes may be newer records that do not follow the copy's. The next fetch detects the
+                    // truncation.
                     if source.was_cut() {
                         break;
                     }
@@ -128,7 +129,7 @@ impl Copy {
     }
 }
 
-/// The answer to a copy that has records which the replica has cut since.
+/// The response to a copy with records that the replica has since truncated.
 fn disagreement(source: &Log, copy: &Log) -> Option<FetchAnswer> {
     let (log_start, end) = (source.log_start(), copy.log_end());
     let latest = copy.latest_epoch();
@@ -141,7 +142,7 @@ fn disagreement(source: &Log, copy: &Log) -> Option<FetchAnswer> {
         {
             None
         }
-        // The replica has cut the whole epoch and has no later one, so it cannot tell where the logs part.
+        // The replica has truncated the whole epoch and has no later one, so it cannot tell where the logs diverge.
         None => Some(FetchAnswer::StartsLater { log_start }),
     }
 }

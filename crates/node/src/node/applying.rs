@@ -1,4 +1,4 @@
-//! Applies a new image of the metadata: partitions come, change and go.
+//! Applies a new metadata image: creates, updates and removes partitions.
 
 use super::{Node, View, identity_of};
 use crate::groups;
@@ -24,15 +24,15 @@ struct TakingUp<'a> {
     image: &'a Image,
     settings: &'a BrokerConfig,
     held: Held,
-    /// Whether an earlier image knew this run of the broker.
+    /// Whether the previous image had this broker's current registration.
     was_registered: bool,
-    /// Whether this is the first image that knows this run of the broker.
+    /// Whether this is the first image with this broker's current registration.
     has_just_registered: bool,
 }
 
 impl Node {
-    /// The metadata quorum has committed up to a new image: partitions come, change and go.
-    /// `delta` says how it differs from the one before.
+    /// Applies a newly committed image: creates, updates and removes partitions. `delta` is its difference from the
+    /// previous one.
     pub fn apply_image(&self, image: Arc<Image>, delta: &Delta, out: &mut Outbox) {
         let _guard = self.applying.lock();
         let old = self.view.load_full();
@@ -91,7 +91,7 @@ impl Node {
         let has_caught_up = old.has_caught_up || self.is_registered(&image);
         let view = Arc::new(View { image, partitions, settings, group_settings, has_caught_up });
         self.view.store(Arc::clone(&view));
-        // Old metadata may name this broker as a leader that it no longer is. Coordinators would write in its name.
+        // Stale metadata may still name this broker as a leader, and the coordinators would then write as that leader.
         if self.is_registered(&view.image) {
             self.groups.follow(self.me, &view, delta, out);
             self.groups.tell_of_topics(delta, out);
@@ -106,7 +106,7 @@ impl Node {
         self.end_round(out);
     }
 
-    /// Creates what of a topic is held here and not known yet.
+    /// Creates the topic's local replicas that do not exist yet.
     fn take_up(
         &self,
         topic: &Arc<TopicImage>,
@@ -119,22 +119,22 @@ impl Node {
         let config = LazyCell::new(|| topic_config(&self.server, image, self.me, topic));
         for (index, partition_image) in topic.partitions() {
             let key = TopicPartition { topic: topic.id, partition: index };
-            // An empty log must not take the place of a missing one. Older metadata may have named another folder for it.
+            // An empty log must not replace a missing one. Older metadata may have named another log directory for it.
             if (!taking.was_registered || !partitions.contains_key(&key))
                 && self.misses_only_copy(topic, index)
             {
                 partitions.remove_mut(&key);
                 continue;
             }
-            // Older metadata may choose a copy that was given up, and the newer one would be put aside.
+            // Stale metadata may select an abandoned copy, and the newer one would be set aside.
             if !self.is_registered(image)
                 && self.folders.found(key).nth(1).is_some()
                 && partition_image.has_only_copy_on(self.me)
             {
                 continue;
             }
-            // A replica that was assigned away while the broker was down is taken up to be discarded. Recovered metadata
-            // proves nothing, because it may be older than the replica.
+            // A replica that was assigned away while the broker was down is loaded so that it can be discarded.
+            // Recovered metadata proves nothing, because it may be older than the replica.
             let is_left_over = taking.has_just_registered
                 && partition_image.leader_epoch.0 < RECOVERY_EPOCH_JUMP
                 && self.was_found(key);

@@ -6,28 +6,28 @@ use crate::partition::{CloseStep, Partition};
 use headwater_log::{CleanStop, DiskError, FolderError, LogIdentity, PartitionCheckpoint};
 use std::sync::Arc;
 
-/// Partitions that a clean stop closes with one sync at most. Each holds a few open files until then.
+/// The maximum number of partitions that a clean stop closes with one sync. Each holds a few open files until then.
 const CLOSED_AT_ONCE: usize = 2_000;
-/// Partitions that it closes with one sync though file handles are scarce.
+/// The number of partitions that share one sync even if file handles are scarce.
 const CLOSED_AT_LEAST: usize = 8;
 
 const _: () = assert!(0 < CLOSED_AT_LEAST && CLOSED_AT_LEAST < CLOSED_AT_ONCE);
 
 impl Node {
-    /// Syncs and closes every log and leaves the proofs of a clean stop, where there was one: not in
-    /// a folder that failed or that holds a partition out of service.
+    /// Syncs and closes every log, and writes the clean shutdown markers. A log directory gets none if it has failed or
+    /// holds an offline partition.
     ///
     /// # Errors
-    /// The first folder that could not be closed cleanly; the others are closed all the same.
+    /// The first log directory that could not be closed cleanly. The others are still closed.
     pub fn close(&self) -> Result<(), FolderError> {
         self.close_folders(|_| Some(CleanStop { broker_epoch: self.broker_epoch() }))
     }
 
-    /// [`Node::close`] for a broker whose start was refused. A folder gets the proof of a clean stop back only if it
-    /// had one, because logs that were not opened are still as they were left.
+    /// [`Node::close`] for a broker whose start was rejected. A log directory gets its clean shutdown marker back only
+    /// if it had one, because unopened logs are still as they were left.
     ///
     /// # Errors
-    /// The same.
+    /// The same as for `close`.
     pub fn close_refused(&self) -> Result<(), FolderError> {
         self.close_folders(|folder| folder.log_folder().clean_stop())
     }
@@ -45,7 +45,7 @@ impl Node {
     }
 }
 
-/// Closes what a folder holds, and leaves the proof of a clean stop if there is to be one.
+/// Closes the logs in a log directory, and writes the clean shutdown marker if `proof` is set.
 fn close_folder(
     view: &View,
     folder: &Arc<Folder>,
@@ -65,7 +65,7 @@ fn close_folder(
             }
         }
     }
-    // Also a sync that ended only now.
+    // This also catches a sync that failed just now.
     if let Some(failure) = folder.failure() {
         return Err(failure.clone().into());
     }
@@ -75,14 +75,14 @@ fn close_folder(
     }
     match proof {
         Some(CleanStop { broker_epoch }) => turn.close_clean(&logs, broker_epoch),
-        // A folder that has no log yet must go on to look like a new one: see `start::check_folders`.
+        // A log directory that has no log yet must still look new: see `start::check_folders`.
         None if logs.is_empty() => Ok(()),
         None => turn.write(&logs),
     }
 }
 
-/// Closes the first partitions of a folder cleanly with one sync, and adds what there is to checkpoint. Each is
-/// closed though others fail. Gives how many they were: as many as there are file handles for, at least one.
+/// Cleanly closes the first partitions with one sync, and adds their checkpoints to `logs`. One failure does not stop
+/// the others. Returns how many were handled: as many as the file handles allow, and at least one.
 fn close_together(
     folder: &Folder,
     partitions: &[&Arc<Partition>],
@@ -98,7 +98,8 @@ fn close_together(
         }
         match partition.begin_close(step) {
             Ok(closing) => begun.extend(closing.map(|closing| (partition, closing))),
-            // It may have found no handle. Those of the others are free after their sync, so it comes again.
+            // File handles may have run out. The other partitions free theirs after the sync, so retry in the next
+            // group.
             Err(error) if error.is_full() && !begun.is_empty() => break,
             // The next step tries again, and frees handles as it goes.
             Err(error) if step == CloseStep::Indexes && error.lacks_only_room() => {}

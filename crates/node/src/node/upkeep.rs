@@ -14,8 +14,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Node {
-    /// Time has passed: what has aged is removed, what is due for a sync is synced. Called about
-    /// once a second; long work is done partition by partition, so that none is locked for long.
+    /// Does the periodic work: expires old state, and starts the syncs that are due. Called about once a second. Long
+    /// work is done partition by partition, so that none is locked for long.
     pub fn tick(&self, now: Now, out: &mut Outbox) {
         self.wall_ms.store(now.wall_ms, Ordering::Relaxed);
         let view = self.view();
@@ -35,7 +35,7 @@ impl Node {
         self.end_round(out);
     }
 
-    /// Has a replica held by a folder of this broker, now or soon (KIP-113).
+    /// Moves a replica to a log directory of this broker, at once or in the background (KIP-113).
     pub(crate) fn move_replica(
         &self,
         partition: &Arc<Partition>,
@@ -49,11 +49,11 @@ impl Node {
         Ok(())
     }
 
-    /// Has the partitions of a topic compacted now, however little there is to gain; gives how many
-    /// of them this broker holds.
+    /// Requests the compaction of a topic's partitions, whatever their dirty ratio. Returns how many of them this
+    /// broker hosts.
     ///
     /// # Errors
-    /// There is no such topic, or it is not one to compact.
+    /// The topic does not exist or is not compacted, or the cleaner is disabled.
     pub fn compact_now(
         &self,
         topic: &str,
@@ -75,12 +75,12 @@ impl Node {
         Ok(count)
     }
 
-    /// How compaction goes.
+    /// The current compaction metrics.
     pub fn cleaning_figures(&self) -> CleaningFigures {
         self.cleaners.figures()
     }
 
-    /// Ends what goes on in the background: the broker is about to stop.
+    /// Stops the background work, because the broker is about to stop.
     pub fn stop_background(&self) {
         self.moves.stop();
         self.cleaners.stop();
@@ -94,7 +94,7 @@ impl Node {
         view.partitions.values().filter_map(|one| one.apply_retention(now, out).err()).collect()
     }
 
-    /// Removes the folders of topics deleted long enough ago, as of the last [`Node::tick`] or
+    /// Removes the directories of topics deleted long enough ago, as of the last [`Node::tick`] or
     /// [`Node::apply_retention`]. May block.
     ///
     /// # Errors
@@ -110,10 +110,10 @@ impl Node {
         HousekeepingError::of(errors.collect())
     }
 
-    /// Writes down how far each log is on stable storage, so that a crash costs little reading.
+    /// Checkpoints how far each log is on stable storage, so that crash recovery has little to read.
     ///
     /// # Errors
-    /// The folders whose checkpoints could not be written; those of the others are.
+    /// The log directories whose checkpoints could not be written. The others are still written.
     pub fn write_checkpoints(&self) -> Result<(), HousekeepingError> {
         let view = self.view();
         let errors = self.folders().iter().filter_map(|folder| {
@@ -126,7 +126,7 @@ impl Node {
     }
 }
 
-/// Bytes a second that moves may take, if that is limited.
+/// The rate limit for moves between log directories, in bytes per second.
 fn move_rate(settings: &BrokerConfig) -> Option<u64> {
     settings.replica_alter_log_dirs_bytes_per_second
 }

@@ -12,8 +12,8 @@ use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// How long a log is left alone after the disk had no room for its compaction, in ms: the first time, and
-/// after many times. Each try reads the dirty part again.
+/// The first and the longest backoff after the disk had no room for a compaction, in ms. Each attempt reads the dirty
+/// part again.
 const NO_ROOM_MS: RangeInclusive<u64> = 60_000..=3_600_000;
 
 /// A leader keeps expired tombstones for a follower that is behind and has fetched within this time, in ms.
@@ -22,9 +22,9 @@ const MARKERS_KEPT_MS: u64 = 600_000;
 /// The state of a log between its compactions.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Compacting {
-    /// How many have begun.
+    /// The number of compactions that have begun.
     turns: u64,
-    /// The last one failed in a way that the next one would repeat.
+    /// The last compaction failed in a way that the next one would repeat.
     is_uncleanable: bool,
     /// An operator asked to have everything before this offset compacted.
     wanted_to: Option<EndOffset>,
@@ -32,13 +32,13 @@ pub(super) struct Compacting {
     wanted_ms: u64,
     /// No compaction begins before this time on the monotonic clock, because the disk had no room.
     rests_until_ms: u64,
-    /// How long that rest is, in ms; 0 if there was room the last time.
+    /// The length of that backoff, in ms. 0 if there was room the last time.
     rested_ms: u64,
-    /// When the last one ended, by the wall clock.
+    /// When the last compaction ended, by the wall clock.
     last_ms: Option<i64>,
 }
 
-/// One compaction of a partition; no other has its number.
+/// The unique number of one compaction of a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Turn(u64);
 
@@ -54,7 +54,7 @@ impl Compacting {
         *self = Self { turns, wanted_to, wanted_ms, last_ms, ..Self::default() };
     }
 
-    /// The disk had no room for the compacted segments. That may take long to change.
+    /// Backs off, because the disk had no room for the compacted segments and may stay full for long.
     fn rest(&mut self, now: Now) {
         self.rested_ms = (self.rested_ms * 2).clamp(*NO_ROOM_MS.start(), *NO_ROOM_MS.end());
         self.rests_until_ms = now.monotonic_ms.saturating_add(self.rested_ms);
@@ -73,8 +73,8 @@ impl Compacting {
 }
 
 impl State {
-    /// Its log, if it is one to compact. During a move it is not, because the copy may have the older
-    /// value of a key and would then never get the tombstone that deletes it.
+    /// The log, if it may be compacted now. It may not during a move, because the copy may have the older value of a
+    /// key and would then never get the tombstone that deletes it.
     fn log_to_compact(&mut self) -> Option<&mut Serving> {
         let may_change =
             self.moving().is_none() && self.discard.is_none() && self.config.cleanup_policy.compact;
@@ -91,7 +91,7 @@ impl State {
         }
     }
 
-    /// The topic is not to be compacted any more.
+    /// Cancels any running or requested compaction.
     pub(super) fn call_off_compaction(&mut self) {
         self.compacting.wanted_to = None;
         if let Some(LongTask::Compaction(_)) = self.task {
@@ -108,7 +108,7 @@ impl State {
 }
 
 impl Partition {
-    /// The facts for the choice of the next log to compact. `None` if it cannot be this one.
+    /// The data for choosing the next log to compact. `None` if this log is not eligible.
     pub(crate) fn cleaning_candidate(&self, now: Now) -> Option<Candidate> {
         let mut state = self.state.lock();
         let Compacting { is_uncleanable, rests_until_ms, .. } = state.compacting;
@@ -132,12 +132,12 @@ impl Partition {
         self.state.lock().is_compacted_by(turn)
     }
 
-    /// The folder of its files.
+    /// The partition's directory.
     pub(crate) fn place(&self) -> PathBuf {
         self.folder.load().path().join(self.identity().folder_name())
     }
 
-    /// How far it is compacted. `None` if it is not to be, or its log has files and is not open.
+    /// The progress of compaction. `None` if the log is not to be compacted, or has files and is not open.
     pub fn compaction(&self, now: Now) -> Option<Compaction> {
         let mut state = self.state.lock();
         if state.config.cleanup_policy.compact
@@ -155,7 +155,7 @@ impl Partition {
         })
     }
 
-    /// An operator wants it compacted now, up to its end. May block on the disk.
+    /// Requests compaction up to the log end on an operator's behalf. May block on the disk.
     pub(crate) fn want_cleaning(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         if self.needs_opening() {
             self.open_here(now, out);
@@ -203,9 +203,8 @@ impl Partition {
         }
     }
 
-    /// Replaces old segments with the compacted ones that are ready. The topic may have been deleted
-    /// meanwhile, or the log truncated, moved, or given another policy. Then the compaction is void.
-    /// `None` if it has failed.
+    /// Replaces old segments with the compacted ones that are ready. The compaction is discarded if the topic was
+    /// deleted meanwhile, or the log was truncated, moved, or given another policy. Returns `None` on failure.
     pub(crate) fn take_cleaned(
         self: &Arc<Self>,
         turn: Turn,
@@ -280,14 +279,14 @@ impl Partition {
         }
     }
 
-    /// A failed sync of a compaction may have lost the names of segments that others wrote.
+    /// A compaction's failed sync may also have lost the directory entries of segments that other threads wrote.
     fn note_failed_sync(&self, error: &DiskError) {
         if error.is_of_sync() {
             self.folder.load().writing_failed(error);
         }
     }
 
-    /// The disk has refused something. A full disk may have room the next time.
+    /// Handles a disk error during compaction. A full disk may have room the next time.
     fn give_up_on(&self, state: &mut State, error: &DiskError, now: Now) {
         if error.is_full() {
             state.compacting.rest(now);

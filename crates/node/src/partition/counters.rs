@@ -13,22 +13,22 @@ pub struct PartitionCounters {
     pub messages_in: u64,
     /// Bytes appended.
     pub bytes_in: u64,
-    /// Bytes of answers to consumers.
+    /// Bytes in responses to consumers.
     pub bytes_out: u64,
     /// Produces, failed ones included.
     pub produce_requests: u64,
     /// Answered reads, failed ones included.
     pub fetch_requests: u64,
-    /// Bytes of produces that were refused for a batch larger than `max.message.bytes`.
+    /// Bytes of produces that were rejected for a batch larger than `max.message.bytes`.
     pub bytes_rejected: u64,
-    /// Produces that were refused.
+    /// Produces that failed.
     pub failed_produce: u64,
-    /// Reads that were refused.
+    /// Reads that failed.
     pub failed_fetch: u64,
 }
 
 impl PartitionCounters {
-    /// Counts a produce of so many bytes.
+    /// Counts a produce of `bytes` bytes.
     pub(super) fn produced(&mut self, bytes: usize, outcome: &Result<Appended, PartitionError>) {
         self.produce_requests += 1;
         match outcome {
@@ -46,16 +46,16 @@ impl PartitionCounters {
     }
 }
 
-/// How a partition stands.
+/// The status of a partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PartitionStatus {
-    /// What was counted.
+    /// Its counters.
     pub counters: PartitionCounters,
     /// Whether this broker leads it.
     pub is_leader: bool,
     /// Whether it is out of service.
     pub is_offline: bool,
-    /// Whether its log is damaged: what is in front of the damage is served.
+    /// Whether its log is damaged. Records before the damage are still served.
     pub is_damaged: bool,
     /// The ends of its log, once it was opened.
     pub ends: Option<Ends>,
@@ -65,7 +65,7 @@ pub struct PartitionStatus {
     pub segments: Option<usize>,
 }
 
-/// The copying between this replica and the others, since the broker started.
+/// This replica's replication traffic since the broker started.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ReplicationCounters {
@@ -81,14 +81,14 @@ impl Partition {
         Some(self.state.lock().phase.serving().ok()?.log.durable_end())
     }
 
-    /// Counts records in an answer to a follower.
+    /// Counts the record bytes in a response to a follower.
     pub(crate) fn count_replicated(&self, bytes: usize) {
         if bytes > 0 {
             self.state.lock().replicated.bytes_out += bytes as u64;
         }
     }
 
-    /// How much was copied.
+    /// The replication traffic so far.
     pub fn replication_counters(&self) -> ReplicationCounters {
         self.state.lock().replicated
     }
@@ -100,8 +100,8 @@ impl Partition {
         Some(follower.lag())
     }
 
-    /// Counts an answer to a reader. Reads themselves are not counted: a fetch that waits reads
-    /// again and again, and only the last of it is answered.
+    /// Counts a response to a consumer. Reads are not counted, because a waiting fetch reads repeatedly and sends only
+    /// the last result.
     pub fn count_answered(&self, bytes: usize, failed: bool) {
         let counters = &mut self.state.lock().counters;
         counters.fetch_requests += 1;
@@ -109,7 +109,7 @@ impl Partition {
         counters.failed_fetch += u64::from(failed);
     }
 
-    /// How it stands; does not open its log.
+    /// The partition's status. Does not open its log.
     pub fn status(&self) -> PartitionStatus {
         let state = self.state.lock();
         let common = PartitionStatus {

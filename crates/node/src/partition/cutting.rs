@@ -1,5 +1,5 @@
-//! Keeps committed records aside before a follower gives them up. A leader lacks such records only after an unclean election
-//! or the recovery of a quorum, and this replica may have the last copy.
+//! Saves a copy of committed records before a follower truncates them. A leader lacks such records only after an
+//! unclean election or the recovery of a quorum, and this replica may have the last copy.
 
 use super::Partition;
 use crate::facts::CutRecords;
@@ -10,8 +10,8 @@ use headwater_replication::Follower;
 use headwater_types::{EndOffset, Now};
 
 impl Partition {
-    /// The records from `end` on are about to go. If they may be committed, it copies them and reports that. A failed copy
-    /// does not hold the cut up, because the partition may need this replica to take writes.
+    /// Copies and reports the records from `end` on before they are truncated, if they may be committed. A failed copy
+    /// does not block the truncation, because the partition may need this replica to take writes.
     pub(super) fn keep_committed(
         &self,
         log: &Log,

@@ -16,8 +16,8 @@ impl Partition {
         Some(step)
     }
 
-    /// Runs an append, unless its sequences had better be judged by the next leader. A damaged log may have lost a producer's
-    /// last batch. It would then refuse the next batch, or store a repeat.
+    /// Runs an append, unless the next leader should check its sequence numbers instead. A damaged log may have lost a
+    /// producer's last batch. It would then reject the next batch, or store a duplicate.
     pub(super) fn guard_sequences(
         &self,
         state: &mut State,
@@ -28,7 +28,7 @@ impl Partition {
             return Err(PartitionError::NotLeader);
         }
         match append(state) {
-            // The search for a repeated batch has met the damage.
+            // The search for a duplicate batch has hit the damage.
             Err(PartitionError::Append(AppendError::OutOfOrderSequence { .. }))
                 if state.hands_over_for_repair(self.me) =>
             {
@@ -38,7 +38,7 @@ impl Partition {
         }
     }
 
-    /// Notes what was found damaged in its log, each part once.
+    /// Reports newly found damage in the log, each damaged part once.
     pub(super) fn note_damage(&self, log: &Log) {
         for damage in log.take_new_damage() {
             self.facts.note(Fact::LogDamaged { replica: self.replica(), damage });

@@ -62,12 +62,13 @@ impl Partition {
         }
     }
 
-    /// The low watermark may have moved.
+    /// Wakes the waiting DeleteRecords requests, because the low watermark may have moved.
     pub(crate) fn wake_deleters(&self, out: &mut Outbox) {
         self.state.lock().waiters.wake_deleters(out);
     }
 
-    /// The least durable log start of all replicas that are alive or may be elected, and at most the start for clients.
+    /// The lowest durable log start of all replicas that are alive or may be elected, capped at the log start that
+    /// clients see.
     ///
     /// # Errors
     /// This broker does not lead.

@@ -2,13 +2,13 @@
 //!
 //! A damaged replica is repaired this way, and the metadata holds the state of the repair:
 //!
-//! 1. The broker tells the controller that the replica lies in the folder [`DirectoryId::LOST`]. If another replica can
-//!    lead, the controller agrees, and takes this one out of the in-sync set.
-//! 2. The broker puts the damaged files aside, and names the real folder again.
+//! 1. The broker reports the replica's log directory to the controller as [`DirectoryId::LOST`]. If another replica can
+//!    lead, the controller agrees, and takes this one out of the ISR.
+//! 2. The broker sets the damaged files aside, and reports the real log directory again.
 //! 3. The replica copies the leader's log and joins the in-sync set. Housekeeping then removes the damaged files.
 //!
-//! A broker discards nothing before the metadata knows this run of it. Older metadata may assign a replica away that has
-//! come back since, and is the only one in sync now.
+//! A broker discards nothing before the metadata has its current registration. Stale metadata may assign away a replica
+//! that has since come back, and is now the only one in sync.
 
 use super::leading::terms;
 use super::opening::EndsOpening;
@@ -24,7 +24,7 @@ use std::sync::Arc;
 /// Work for the node that is due for a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Chore {
-    /// Tell the controller that the replica lies in this folder.
+    /// Report to the controller that the replica is in this log directory.
     TellDirectory(DirectoryId),
     /// Call [`Partition::discard`].
     Discard,
@@ -42,7 +42,7 @@ pub(super) fn reason_in(image: &PartitionImage, me: BrokerId) -> Option<DiscardR
 
 impl Partition {
     pub(super) fn chore(&self, state: &State) -> Option<Chore> {
-        // The metadata in `state` is old then.
+        // If an update is deferred, the metadata in `state` is stale.
         if self.deferred.try_lock().is_none_or(|deferred| deferred.is_some()) {
             return None;
         }
@@ -98,12 +98,12 @@ impl Partition {
         }
         drop((state, ended, no_renames));
         if reason != DiscardReason::Reassigned {
-            // Here, because this opening writes the checkpoints.
+            // Open on this thread, because this opening writes the checkpoints.
             self.open_here(now, out);
         }
     }
 
-    /// Ends a replica that was assigned away and has no files. Returns false if that does not hold any more.
+    /// Marks a replica as deleted if it was assigned away and has no files. Returns false if that is no longer so.
     pub(crate) fn forget(&self) -> bool {
         let state = &mut *self.state.lock();
         let is_due = self.chore(state) == Some(Chore::Forget);
@@ -120,7 +120,8 @@ impl Partition {
 }
 
 impl State {
-    /// New metadata is about to take effect. A reason that a leader's answer gave ends with that leader's epoch.
+    /// Updates the discard reason before new metadata takes effect. A reason that came from a fetch response expires
+    /// with that leader epoch.
     pub(super) fn review_discard(&mut self, new: &PartitionImage, me: BrokerId) {
         let stays =
             new.leader_epoch == self.image.leader_epoch && reason_in(&self.image, me).is_none();
@@ -148,7 +149,7 @@ impl State {
         is_damaged && isr.iter().chain(elr).any(|other| *other != me) && !is_needed()
     }
 
-    /// Whether the log is damaged, and another replica that is in sync takes over soon. Clients had better wait for that one.
+    /// Whether the log is damaged, and another in-sync replica will take over soon. Clients should wait for that one.
     pub(super) fn hands_over_for_repair(&self, me: BrokerId) -> bool {
         self.asks_for_repair(me) && self.image.isr.len() > 1
     }

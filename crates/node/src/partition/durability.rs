@@ -10,7 +10,7 @@ use headwater_replication::Durability;
 use headwater_types::EndOffset;
 use std::sync::Arc;
 
-/// How a replica stands with the list of unsynced topics.
+/// A replica's state with respect to the list of unsynced topics.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Listing {
     /// The replica needs no entry.
@@ -25,7 +25,7 @@ pub(super) enum Listing {
 }
 
 impl Listing {
-    /// The durability by which the replica works.
+    /// The replica's effective durability.
     pub fn durability(self, image: &PartitionImage, config: &TopicConfig) -> Durability {
         match self == Self::Listed || image.replicas.len() == 1 {
             true => settings::durability(config),
@@ -65,7 +65,7 @@ impl Partition {
         self.state.lock().durability() == Durability::Fsync
     }
 
-    /// Learns whether the topic is listed, and returns whether it must be.
+    /// Records whether the topic is on the list of unsynced topics, and returns whether it must be.
     pub(super) fn review_listing(
         self: &Arc<Self>,
         state: &mut State,

@@ -30,7 +30,7 @@ pub(crate) struct NextFetch {
     pub refuses_cut: bool,
 }
 
-/// A leader's answer for one partition.
+/// A leader's response for one partition.
 pub(crate) struct Fetched {
     pub answer: FetchAnswer,
     pub batches: Vec<ValidBatch>,
@@ -39,7 +39,7 @@ pub(crate) struct Fetched {
     pub wants_sync: bool,
 }
 
-/// Why a follower has not carried out its leader's answer.
+/// Why a follower did not apply its leader's response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum NotFollowed {
     #[error(
@@ -57,22 +57,22 @@ pub(crate) enum NotFollowed {
     Change(#[from] ChangeError),
 }
 
-/// Logs that are cut with the same syncs at most. Each holds a few open files and its lock meanwhile.
+/// The maximum number of logs whose truncations share syncs. Each holds a few open files and its lock meanwhile.
 const CUT_AT_ONCE: usize = 200;
 
-/// A log that has left its leader's.
+/// A pending truncation of a log that has diverged from its leader's.
 pub(crate) struct Cut {
     pub partition: Arc<Partition>,
-    /// The fetch that found it out.
+    /// The fetch that detected the divergence.
     fetch: FollowerFetch,
     end: EndOffset,
 }
 
-/// Cuts logs with shared syncs. Only this function holds the locks of several partitions, and it takes them in the order
-/// of their ids.
+/// Truncates logs with shared syncs. Only this function holds the locks of several partitions, and it takes them in the
+/// order of their ids.
 ///
 /// # Errors
-/// The first error of any log. The others are cut all the same.
+/// The first error of any log. The others are still truncated.
 pub(crate) fn cut_all(cuts: &mut [Cut], now: Now) -> Result<(), PartitionError> {
     cuts.sort_by_key(|cut| cut.partition.id);
     let place = |fetch: FollowerFetch| (fetch.epoch, fetch.log.log_end, fetch.log.latest_epoch);
@@ -96,32 +96,32 @@ pub(crate) fn cut_all(cuts: &mut [Cut], now: Now) -> Result<(), PartitionError> 
 }
 
 impl Partition {
-    /// Tells the fetcher that the last position which it has sent may not hold any more.
+    /// Notifies the fetcher that the last position it sent may be outdated.
     pub(super) fn notify_fetcher(&self) {
         if let Some(fetchers) = self.fetchers.upgrade() {
             fetchers.note_changed(self.id);
         }
     }
 
-    /// Makes the log start durable, and then tells it to the leader.
+    /// Makes the log start durable, and then reports it to the leader.
     pub(super) fn report_start(self: &Arc<Self>, out: &mut Outbox) {
         if let Some(fetchers) = self.fetchers.upgrade() {
             fetchers.write_start(self, out);
         }
     }
 
-    /// The entry for the next fetch. `None` while this broker does not follow one, and until the log is
-    /// open: its opening begins then, and ends with an [`Effect::Replicate`](crate::Effect::Replicate).
+    /// The entry for the next fetch. `None` if this broker follows no leader, or the log is not open yet. In that case
+    /// this starts opening the log, which ends with an [`Effect::Replicate`](crate::Effect::Replicate).
     ///
     /// # Errors
-    /// Something else is done with the partition, perhaps on a slow disk. Other partitions must not wait for it.
+    /// Another thread holds the partition's lock, perhaps on a slow disk. Other partitions must not wait for it.
     pub(crate) fn next_fetch(
         self: &Arc<Self>,
         now: Now,
         out: &mut Outbox,
     ) -> Result<Option<NextFetch>, Busy> {
         let mut state = self.state.try_lock().ok_or(Busy)?;
-        // A replica in a failed folder would count as in sync until the next record.
+        // A replica in a failed log directory would count as in sync until the next record.
         if state.followed(self.me).is_none()
             || state.discard.is_some()
             || self.folder.load().has_failed()
@@ -132,24 +132,24 @@ impl Partition {
             self.begin_opening(&mut state, now, out);
             return Ok(None);
         }
-        // The next look tries it again.
+        // After an error, the next call retries.
         let is_open = self.open_if_new(&mut state, now).is_ok();
         Ok(state.next_fetch(self).filter(|_| is_open))
     }
 
-    /// The same, if the log is open.
+    /// Like `next_fetch`, but never opens the log.
     ///
     /// # Errors
-    /// The same.
+    /// Another thread holds the partition's lock.
     pub(crate) fn report(&self) -> Result<Option<NextFetch>, Busy> {
         let next = self.state.try_lock().ok_or(Busy)?.next_fetch(self);
         Ok(next.filter(|_| !self.folder.load().has_failed()))
     }
 
-    /// Carries out the leader's answer to `fetch`, except for a cut, which it returns for [`cut_all`].
+    /// Applies the leader's response to `fetch`, except for a truncation, which it returns for [`cut_all`].
     ///
     /// # Errors
-    /// The log could not be changed. The follower may ask again later.
+    /// The log could not be changed. The follower may retry later.
     pub(crate) fn take_fetched(
         self: &Arc<Self>,
         fetch: &FollowerFetch,
@@ -172,7 +172,8 @@ impl Partition {
         let log = &mut serving.log;
         let end_of = |epoch| epoch_end(log, epoch);
         let before = follower.clone();
-        // Such a leader takes this replica out of the in-sync set, which is no reason to give in.
+        // A leader that lacks committed records removes this replica from the ISR. That must not make the replica
+        // truncate.
         let is_complete = *distrusted == Some(fetch.epoch)
             || image.isr.contains(&self.me)
             || image.elr.contains(&self.me);
@@ -222,7 +223,7 @@ impl Partition {
                 let bytes = self.note_outcome(appended, now)?;
                 self.note_cached(&state, bytes, now, out);
             }
-            // Only an unclean election takes committed records back, and it leaves no other replica in sync.
+            // Only an unclean election loses committed records, and it leaves no other replica in sync.
             Step::Truncate { end } if is_complete && end < before.high_watermark() => {
                 *follower = before;
                 // A damaged batch may have begun an epoch that the log does not know now. Then the logs only seem to
@@ -243,7 +244,7 @@ impl Partition {
                 *follower = before;
                 state.discard = Some(DiscardReason::CannotBeCut);
             }
-            // The checkpoints and the journal know no start that goes back.
+            // The checkpoints and the journal cannot represent a log start that moves backwards.
             Step::StartAt { start } if start < log.log_start() => {
                 self.keep_committed(log, start.as_end(), &before, config, now);
                 *follower = before;
@@ -285,7 +286,7 @@ impl Partition {
         Ok(appended?)
     }
 
-    /// The log is about to be discarded, so a copy or a compaction of it is void.
+    /// Cancels any move or compaction, because the log is about to be discarded.
     pub(super) fn call_off_tasks(self: &Arc<Self>, state: &mut State) {
         state.call_off_compaction();
         if let Some(LongTask::Move(moving)) = &state.task {
@@ -302,7 +303,7 @@ impl Partition {
 }
 
 impl State {
-    /// The leader that `me` follows by the metadata, if it does.
+    /// The leader that `me` follows according to the metadata, if any.
     pub(super) fn followed(&self, me: BrokerId) -> Option<BrokerId> {
         let is_replica = self.image.replicas.contains(&me);
         self.image.leader.filter(|leader| is_replica && *leader != me)

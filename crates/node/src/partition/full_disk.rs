@@ -1,16 +1,16 @@
-//! Tells a disk that stays full from one that was full for a moment. Other replicas take over from the first kind.
+//! Distinguishes a disk that stays full from one that was full for a moment. Other replicas take over if it stays full.
 
 use headwater_types::Now;
 
 /// How long appends must have failed, in ms.
 const LASTING_MS: u64 = 2_000;
 
-/// The times of the first and the last refused append since one has succeeded, on the monotonic clock.
+/// The times of the first and the last rejected append since one has succeeded, on the monotonic clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct FullDisk(Option<(u64, u64)>);
 
 impl FullDisk {
-    /// An append has ended.
+    /// Records the outcome of an append.
     pub fn note(&mut self, was_full: bool, Now { monotonic_ms: now_ms, .. }: Now) {
         self.0 = was_full.then(|| (self.0.map_or(now_ms, |(first_ms, _)| first_ms), now_ms));
     }
@@ -19,7 +19,7 @@ impl FullDisk {
         self.0.is_some_and(|(first_ms, last_ms)| last_ms.saturating_sub(first_ms) >= LASTING_MS)
     }
 
-    /// Whether it lasts, and an append has failed just now.
+    /// Whether the disk has stayed full, and an append has failed just now.
     pub fn is_acute(self, now: Now) -> bool {
         self.lasts()
             && self

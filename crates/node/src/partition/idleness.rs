@@ -1,14 +1,15 @@
-//! Lets most ticks pass over a partition that nothing uses.
+//! Lets most ticks skip an unused partition.
 //!
-//! A visit fetches the partition's state from memory, and that is most of the work of an idle broker. An idle partition is
-//! still visited at every fourth tick. So work that comes without a use, such as a repair, begins up to three ticks later.
+//! A visit loads the partition's state from memory, and that is most of the work of an idle broker. An idle partition
+//! is still visited at every fourth tick. So work that no request triggers, such as a repair, begins up to three ticks
+//! later.
 
 use std::sync::atomic::{AtomicU8, Ordering};
 
 /// How many ticks visit a partition after a use.
 const BUSY_TICKS: u8 = 10;
 
-/// One of so many ticks visits the idle partitions too.
+/// Idle partitions are visited once in this many ticks.
 pub(crate) const TICKS_PER_IDLE_VISIT: u64 = 4;
 
 /// The ticks until a partition is idle.

@@ -22,35 +22,36 @@ use std::sync::Arc;
 /// How late a follower's next fetch may be, in ms. Until then its last one shows that the follower does not lead.
 const FETCH_DELAY_MAX_MS: u64 = 500;
 
-/// The room that is left in the answer to a follower.
+/// The space that is left in the response to a follower.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Room {
     pub bytes: usize,
-    /// Whether the answer has no records yet. Then it takes one batch of any size (KIP-74).
+    /// Whether the response has no records yet. Then it takes one batch of any size (KIP-74).
     pub is_empty: bool,
     /// The part of it that throttled replicas may take. `None` if there is no limit.
     pub throttled_bytes: Option<usize>,
 }
 
-/// A partition's part of the answer to a follower.
+/// A partition's part of the response to a follower.
 pub(crate) enum ReplicaNews {
-    /// The answer says this, and the partition has left the session.
+    /// The data for the response. The partition has left the session.
     Read { read: PartitionRead, removed: RemovedMarkers, wants_sync: bool, is_throttled: bool },
     /// A task reads the records first, and then queues the partition again.
     Cold,
     /// The throttle allows no records now.
     Throttled,
-    /// The next batch does not fit into this answer.
+    /// The next batch does not fit into this response.
     NoRoom,
 }
 
 impl Partition {
-    /// A follower names the partition: the leader learns how far it holds the log, and the partition joins its session.
-    /// If the follower has to cut its log first, the partition does not join, and the result is the answer.
+    /// Handles a follower's fetch of this partition: the leader records the follower's position, and the partition
+    /// joins its session. If the follower must truncate first, the partition does not join, and this returns the
+    /// response.
     ///
     /// # Errors
-    /// The follower gets no records. If its log ends outside of this one, the error names the start. If this log has yet
-    /// to be opened, that begins.
+    /// The follower gets no records. If its log end is outside this log, the error has the log start. If this log is
+    /// not open yet, opening begins.
     pub(crate) fn join_session(
         self: &Arc<Self>,
         session: &Arc<ReplicaSession>,
@@ -69,14 +70,15 @@ impl Partition {
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
         let (fetch, current) = (read.fetch, leader.epoch());
         let offset = fetch.log.log_end.next();
-        // A log without epochs cannot diverge, but after an unclean election it may start behind this one's end.
+        // A log without epochs cannot diverge, but after an unclean election it may start beyond this log's end.
         let is_ahead = fetch.log.latest_epoch == LeaderEpoch::NONE
             && fetch.log.log_end > serving.log.log_end();
         if fetch.epoch == current && (offset < serving.log.log_start() || is_ahead) {
             serving.tier.as_ref().map_or(Ok(()), |tier| tier.check_start_for_replica())?;
             return Err(out_of_range(&serving.log, offset).into());
         }
-        // A mirror's leader begins no epoch. A follower may have a later one from the leader before, and has to cut it.
+        // A mirror's leader begins no epoch. A follower may have a later epoch from the previous leader, and must
+        // truncate it.
         let known = epoch_end(&serving.log, fetch.log.latest_epoch).or_else(|| {
             (config.mirroring == Mirroring::ReadOnly).then_some(EpochEnd {
                 epoch: serving.log.latest_epoch().unwrap_or(LeaderEpoch::NONE),
@@ -116,7 +118,7 @@ impl Partition {
         Ok(None)
     }
 
-    /// A follower wants no more news of the partition.
+    /// Removes the partition from a follower's session.
     pub(crate) fn leave_session(&self, session: &ReplicaSession) {
         self.state.lock().waiters.followers.remove(session);
     }
@@ -145,7 +147,8 @@ impl Partition {
             self.disk_failed(image, error);
         }
         if matches!(news, Ok(ReplicaNews::Read { .. }) | Err(_)) {
-            // The last review of an idle partition is seconds ago, and the next one will not find this session.
+            // Record the fetch time now: an idle partition's last ISR review was seconds ago, and the next one will not
+            // find this session.
             if let Some(leader) = phase.serving().ok().and_then(|one| one.role.leader_mut())
                 && leader.epoch() == wanted.fetch.epoch
             {
@@ -175,7 +178,7 @@ impl Partition {
                     self.me,
                 )
         });
-        // A fetch for no bytes is only a report.
+        // A fetch of zero bytes only reports the follower's position.
         if from < ends.log_end && wanted.bytes_max > 0 {
             if allowance == Some(0) {
                 return Ok(ReplicaNews::Throttled);
@@ -197,8 +200,8 @@ impl Partition {
         })
     }
 
-    /// Reviews the in-sync set, if this broker leads and there are other replicas. Gives the set to ask the
-    /// controller for, if there is one.
+    /// Reviews the ISR, if this broker leads and there are other replicas. Returns the change to propose to the
+    /// controller, if any.
     pub(crate) fn review_in_sync(
         &self,
         now: Now,
@@ -235,8 +238,8 @@ impl Partition {
 
     /// Whether another broker may have led the partition since this one began to.
     ///
-    /// Then a position beyond this log may be a committed one. The client must not be told that it is wrong, because a
-    /// consumer would reset it and so read records again or skip them.
+    /// In that case an offset beyond this log may be committed. The broker must not reject it as out of range, because
+    /// a consumer would reset its position and so repeat or skip records.
     pub(crate) fn may_be_replaced(&self, now: Now) -> bool {
         self.may_be_replaced_in(&mut self.state.lock(), now)
     }
@@ -249,7 +252,7 @@ impl Partition {
         leader.may_be_replaced(&state.image.elr, now.monotonic_ms.saturating_sub(silence_ms))
     }
 
-    /// The controller has answered the wish for an in-sync set, or the answer was lost.
+    /// Handles the controller's response to a proposed ISR change, or the loss of that response.
     pub(crate) fn in_sync_answered(
         &self,
         asked: &PartitionAlteration,
@@ -267,7 +270,7 @@ impl Partition {
     }
 }
 
-/// Tells a leader of the fetches that have not named its partition, because their last report still holds.
+/// Credits followers for incremental fetches that omitted this partition because their position is unchanged.
 pub(super) fn note_quiet_fetches(leader: &mut Leader, waiters: &Waiters) {
     let epoch = leader.epoch();
     let watches = waiters.followers.iter().filter(|watch| watch.read.fetch.epoch == epoch);
@@ -284,12 +287,12 @@ fn refusal(refused: FetchRefused, asked: LeaderEpoch, current: LeaderEpoch) -> P
     match refused {
         FetchRefused::Fenced => PartitionError::FencedEpoch { asked, current },
         FetchRefused::UnknownEpoch => PartitionError::UnknownEpoch { asked, current },
-        // The follower asks again after this error.
+        // The follower retries after this error.
         FetchRefused::NotBegun | FetchRefused::Restarted => PartitionError::NotLeader,
     }
 }
 
-/// The terms of a partition's in-sync set, from the metadata and the configuration.
+/// The parameters of a partition's ISR, from the metadata and the configuration.
 pub(super) fn terms(image: &PartitionImage, config: &TopicConfig) -> InSyncTerms {
     let configured = usize::try_from(config.min_insync_replicas).unwrap_or(1);
     InSyncTerms {
@@ -299,8 +302,8 @@ pub(super) fn terms(image: &PartitionImage, config: &TopicConfig) -> InSyncTerms
     }
 }
 
-/// Tells a leader of newer metadata. Returns false if this broker does not lead, or not in the same epoch: then
-/// it needs another role.
+/// Applies newer metadata to a leader. Returns false if this broker does not lead in the same epoch, and so needs a new
+/// role.
 pub(super) fn leads_on(
     role: &mut Role,
     me: BrokerId,

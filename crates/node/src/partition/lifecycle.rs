@@ -1,5 +1,4 @@
-//! The life of a partition beside its requests: changes of leadership and configuration, retention,
-//! deletion, failure, a clean stop.
+//! A partition's lifecycle: changes of leadership and configuration, retention, deletion, failure and the clean stop.
 
 use super::leading::{leads_on, terms};
 use super::mirroring::Mirrored;
@@ -21,12 +20,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-/// How long new metadata waits for a lock after another one was held for long.
+/// How long a metadata update waits for a partition's lock after it has timed out on another one.
 const PATIENCE_MIN: Duration = Duration::from_millis(1);
 
 /// A partition between the two steps of a clean stop.
 pub(crate) struct Closing {
-    /// Makes durable what was written for it.
+    /// The sync that makes this step's writes durable.
     pub plan: Option<SyncPlan>,
     step: CloseStep,
 }
@@ -53,18 +52,18 @@ pub(crate) struct Ticked {
 pub(crate) struct Tick {
     /// Whether the topic is on the list of [`crate::unsynced`].
     pub is_listed: bool,
-    /// Whether the metadata knows this run of the broker. Before that it may be older than the log.
+    /// Whether the metadata has this broker's current registration. Before that it may be older than the log.
     pub is_registered: bool,
 }
 
 impl Partition {
-    /// Whether it lies in a folder. It may have moved since that folder put it on its list.
+    /// Whether the partition is in `folder`. It may have moved since that log directory listed it.
     pub(super) fn is_held_in(&self, folder: &Folder) -> bool {
         std::ptr::eq(Arc::as_ptr(&self.folder.load()), folder)
     }
 
-    /// Leadership or configuration may have changed. If the lock is held for longer than `patience`, a later tick applies the
-    /// change, so that other partitions need not wait. That uses the patience up.
+    /// Applies new leadership or configuration. If the lock is held for longer than `patience`, a later tick applies
+    /// the change, so that other partitions need not wait. `patience` then drops to the minimum.
     pub(crate) fn update(
         self: &Arc<Self>,
         image: &PartitionImage,
@@ -125,7 +124,7 @@ impl Partition {
             if after > before {
                 waiters.moved(after, out);
             }
-            // The topic may count only synced records from now on, and nobody has asked for a sync of the last ones.
+            // The topic may commit only synced records from now on, and no sync was requested for the latest ones.
             if durability == Durability::Fsync {
                 self.list_if_dirty(serving);
             }
@@ -142,7 +141,7 @@ impl Partition {
         *config = new_config;
     }
 
-    /// Counts a tick, and returns whether the tick may pass over the partition.
+    /// Counts a tick, and returns whether the tick may skip the partition.
     pub(crate) fn is_idle_at_tick(&self) -> bool {
         self.idleness.count_tick()
     }
@@ -158,7 +157,7 @@ impl Partition {
             self.notify_fetcher();
         }
         drop(deferred);
-        // A replica that they wait for may have died.
+        // A replica that DeleteRecords requests wait for may have died.
         state.waiters.wake_deleters(out);
         if self.folder.load().has_failed() {
             self.notify_fetcher();
@@ -194,8 +193,8 @@ impl Partition {
         }
     }
 
-    /// Removes what is too old, too much or deleted. May block on the disk, and opens a log that has
-    /// files; one that is being opened is left for the next time.
+    /// Removes segments that exceed the retention time or size, or whose records were deleted. May block on the disk,
+    /// and opens a log that has files. A log that is being opened is left for the next time.
     pub(crate) fn apply_retention(
         self: &Arc<Self>,
         now: Now,
@@ -228,13 +227,12 @@ impl Partition {
         outcome
     }
 
-    /// Removes the first segment, if it is to go. The syncs for it are done without the lock. Returns the
-    /// segment's bytes.
+    /// Removes the first segment if it is due for removal, and returns its size. The syncs run without the lock.
     fn remove_first(&self, now: Now) -> Result<Option<u64>, ChangeError> {
         let folder = self.folder();
         let removal = {
             let state = &mut *self.state.lock();
-            // A removal would make a compaction void.
+            // A removal would invalidate a running compaction.
             let is_compacted = matches!(state.task, Some(LongTask::Compaction(_)));
             let Phase::Serving(serving) = &mut state.phase else { return Ok(None) };
             let high_watermark = serving.high_watermark();
@@ -248,12 +246,12 @@ impl Partition {
         if let Err(error) = synced.as_ref()
             && error.is_of_sync()
         {
-            // Names of files that others have written may be lost with it.
+            // The failed sync may also have lost the directory entries of files that other threads wrote.
             folder.writing_failed(error);
         }
         match &mut self.state.lock().phase {
             Phase::Serving(serving) => serving.log.end_removal(&removal, synced, now.wall_ms),
-            // The folder may be gone by now.
+            // The partition's directory may be gone by now.
             _ => match synced {
                 Err(error) if !error.is_not_found() => Err(ChangeError::Offline(error)),
                 _ => Ok(None),
@@ -261,7 +259,7 @@ impl Partition {
         }
     }
 
-    /// Its folder has failed, so nothing that was written to it will become durable any more.
+    /// Takes the partition offline, because its log directory has failed and no more writes will become durable.
     pub(crate) fn fail(&self, folder: &Folder, failure: &DiskError, out: &mut Outbox) {
         let mut state = self.state.lock();
         if !self.is_held_in(folder) {
@@ -272,8 +270,8 @@ impl Partition {
         }
     }
 
-    /// The disk has failed to open or read the log. If other replicas can go on, the folder goes out of service, as in
-    /// Apache Kafka. Otherwise this broker would go on to lead a partition that it cannot serve.
+    /// Handles a disk error in opening or reading the log. If another replica can take over, the log directory goes
+    /// offline, as in Apache Kafka. Otherwise this broker would keep leading a partition that it cannot serve.
     pub(super) fn disk_failed(&self, image: &PartitionImage, error: &DiskError) {
         let has_successor = image.isr.iter().chain(&image.elr).any(|other| *other != self.me);
         if has_successor && !error.is_full() && !error.is_not_found() {
@@ -281,7 +279,7 @@ impl Partition {
         }
     }
 
-    /// Ends the service until the broker restarts.
+    /// Takes the partition offline until the broker restarts.
     pub(super) fn take_offline(&self, state: &mut State, reason: &str, out: &mut Outbox) {
         self.enter(&mut state.phase, Phase::offline(reason));
         state.task = None;
@@ -289,8 +287,8 @@ impl Partition {
         self.notify_fetcher();
     }
 
-    /// Its topic was deleted: the requests that wait are told so, and its files are removed once no sync
-    /// and no opening uses them.
+    /// Handles the topic's deletion: wakes the waiting requests, and removes the files once no sync or opening uses
+    /// them.
     pub(crate) fn retire(self: &Arc<Self>, out: &mut Outbox) {
         let _no_move_ends = self.move_end.lock();
         let mut state = self.state.lock();
@@ -329,7 +327,7 @@ impl Partition {
         }
     }
 
-    /// Asks for a job that puts aside the copy that an unfinished move has left in another folder.
+    /// Queues a job that sets aside the copy that an unfinished move has left in another log directory.
     pub(crate) fn set_aside(&self, folder: Arc<Folder>, unique: Uuid, out: &mut Outbox) {
         self.remove_from(
             folder,
@@ -356,8 +354,8 @@ impl Partition {
         out.push(Effect::Job { reply_to: None, job });
     }
 
-    /// What a folder's checkpoint is to say of it. `None` if the log is not open, so that the checkpoint
-    /// keeps what it says, and if the partition lies in another folder.
+    /// The partition's entry in a log directory's checkpoint. `None` if the log is not open, so that the old entry
+    /// stays, or if the partition is in another log directory.
     pub(crate) fn checkpoint(&self, folder: &Folder) -> Option<(LogIdentity, PartitionCheckpoint)> {
         let Phase::Serving(serving) = &self.state.lock().phase else { return None };
         let checkpoint = PartitionCheckpoint {
@@ -369,9 +367,8 @@ impl Partition {
         self.is_held_in(folder).then(|| (self.identity(), checkpoint))
     }
 
-    /// Writes what the next start needs of the log. [`end_close`](Self::end_close) follows once the
-    /// plans of all partitions are durable. `None` where the log was not open. A log that is out of
-    /// service is not closed cleanly.
+    /// Writes the log's state for the next startup. [`end_close`](Self::end_close) follows once the plans of all
+    /// partitions are durable. `None` if the log was not open. An offline log is not closed cleanly.
     pub(crate) fn begin_close(&self, step: CloseStep) -> Result<Option<Closing>, DiskError> {
         let mut state = self.state.lock();
         let not_clean = |reason: &str| {
@@ -391,7 +388,7 @@ impl Partition {
         }
     }
 
-    /// Ends a step after its sync. The last step closes the log, and gives what there is to checkpoint.
+    /// Ends a step after its sync. The last step closes the log, and returns its checkpoint entry.
     pub(crate) fn end_close(
         &self,
         closing: Closing,
@@ -416,10 +413,10 @@ impl Partition {
         )))
     }
 
-    /// Bytes of its segments; 0 if it has none yet. Does not open the log, but may read its folder.
+    /// Bytes of its segments; 0 if it has none yet. Does not open the log, but may read its directory.
     ///
     /// # Errors
-    /// When it is out of service or its folder cannot be read.
+    /// The partition is offline, or its directory cannot be read.
     pub fn size_bytes(&self) -> Result<u64, PartitionError> {
         let phase = &mut self.state.lock().phase;
         match phase {
@@ -441,8 +438,8 @@ fn begin_leading(
     }
 }
 
-/// The part that this broker plays with a log. `known` is the high watermark from before. A leader's log
-/// learns where its epoch begins, so that followers can be told before the leader has written.
+/// This broker's role for a log. `known` is the previous high watermark. A leader's log records where its epoch begins,
+/// so that followers can learn that before the leader's first write.
 pub(super) fn role_of(
     me: BrokerId,
     image: &PartitionImage,
@@ -451,7 +448,7 @@ pub(super) fn role_of(
     log: &mut Log,
     known: EndOffset,
 ) -> Role {
-    // A replica that was assigned away follows nobody.
+    // A replica that was assigned away follows no leader.
     let mut leader = image.leader.filter(|_| image.replicas.contains(&me));
     if leader == Some(me)
         && let Err(LeadError::OlderEpoch { .. }) = begin_leading(image, config, log)

@@ -1,4 +1,4 @@
-//! Turns the answer of a mirror's source into batches that continue a log without a gap.
+//! Turns a fetch response from a mirror's source into batches that continue a log without a gap.
 
 use bytes::Bytes;
 use headwater_log::Log;
@@ -8,19 +8,19 @@ use headwater_protocol::records::{
 };
 use headwater_types::{EndOffset, LeaderEpoch, Offset};
 
-/// Most bytes that a message of the formats 0 and 1 may decompress to.
+/// The maximum decompressed size of a message in format 0 or 1, in bytes.
 const DECOMPRESSED_BYTES_MAX: usize = 256 << 20;
 
 /// Where such a message has its attributes. Codec and timestamp type have the same bits as in a batch.
 const OLD_ATTRIBUTES_AT: usize = 17;
 
-/// Most offsets of one append. A segment can index no more.
+/// The maximum offset range of one append. A segment can index no more.
 const SET_OFFSETS_MAX: i64 = i32::MAX as i64;
 
-/// Most offsets of one gap. No checksum covers a batch's offset, so a wider gap counts as damage.
+/// The maximum number of offsets in one gap. No checksum covers a batch's offset, so a wider gap counts as damage.
 const GAP_OFFSETS_MAX: i64 = 1 << 40;
 
-/// The sound batches at the front of an answer, and the fault of the next one. A partial last batch is no fault.
+/// The valid batches at the start of a response, and the error of the next one. A partial last batch is not an error.
 pub(super) fn parse(records: Bytes) -> (Vec<ValidBatch>, Option<BatchError>) {
     let fetched = ReceivedBatches::parse_fetched(records);
     let mut batches = Vec::with_capacity(fetched.batches.len());

@@ -1,7 +1,7 @@
-//! A leader's part in a mirror: it appends the source's batches, and takes writes after the stop.
+//! A leader's part in a mirror: it appends the source's batches, and accepts writes once mirroring has stopped.
 //!
-//! Followers copy a mirrored partition like any other. They get each batch that the leader has, so a gap from the source is no
-//! removed marker for them.
+//! Followers copy a mirrored partition like any other. They get each batch that the leader has, so they do not treat a
+//! gap from the source as a removed tombstone or marker.
 
 use super::mirrored_batches::{Continuation, parse};
 use super::phase::{Phase, Serving};
@@ -16,7 +16,8 @@ use headwater_protocol::records::{BatchError, EndTransactionMarker};
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
 use std::sync::Arc;
 
-/// A copy may always be behind for so long, in ms. Otherwise a topic with a tiny `delete.retention.ms` could never be copied.
+/// A copy may always lag by this long, in ms. Otherwise a topic with a tiny `delete.retention.ms` could never be
+/// copied.
 const TOMBSTONE_WINDOW_MIN_MS: i64 = 60_000;
 
 /// How far the leader has copied a partition.
@@ -24,13 +25,14 @@ const TOMBSTONE_WINDOW_MIN_MS: i64 = 60_000;
 pub struct MirrorPosition {
     /// The epoch in which this broker leads.
     pub leader_epoch: LeaderEpoch,
-    /// The first local offset. It is the start for clients if the manifest has the last record in `latest_epoch`.
+    /// The first local offset. If the manifest has the last record in `latest_epoch`, it is the log start that clients
+    /// see instead.
     pub log_start: Offset,
     /// The next fetch begins here.
     pub log_end: EndOffset,
     /// Everything before it is committed.
     pub high_watermark: EndOffset,
-    /// Everything before it belongs to no open transaction.
+    /// The last stable offset: no record before it belongs to an open transaction.
     pub last_stable: EndOffset,
     /// The epoch of the last batch, or [`LeaderEpoch::NONE`].
     pub latest_epoch: LeaderEpoch,
@@ -38,10 +40,10 @@ pub struct MirrorPosition {
     pub is_compacted: bool,
 }
 
-/// The source's answer for one partition.
+/// The source's response for one partition.
 #[derive(Clone, Debug)]
 pub struct MirrorFetched {
-    /// As they came. They may be empty, or end in a partial batch.
+    /// The records as received. They may be empty, or end in a partial batch.
     pub records: Bytes,
     /// The source's first offset, or -1.
     pub source_start: Offset,
@@ -51,20 +53,20 @@ pub struct MirrorFetched {
     pub fills_gap: bool,
 }
 
-/// Why an answer was not appended, or only a part of it.
+/// Why a response was not appended, or only in part.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MirrorError {
-    /// The position does not hold any more.
+    /// The fetch position is out of date.
     Stale,
     /// A batch has this epoch, which is above the leader's. The batches before it are appended.
     NeedsEpoch(LeaderEpoch),
-    /// The problem may pass.
+    /// The problem may be transient.
     Retry(String),
     /// The copy cannot go on. This is a sentence for the operator.
     Failed(String),
 }
 
-/// A leader's memory of the mirror. None of it is stored.
+/// A leader's in-memory state of the mirror.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Mirrored {
     /// When the log was last empty or had all of the source's records, by the wall clock.
@@ -84,7 +86,7 @@ impl Mirrored {
 
 #[doc(hidden)]
 impl Partition {
-    /// `None` unless this broker leads a read-only copy and its log is open. The opening begins if it is due.
+    /// `None` unless this broker leads a read-only copy and its log is open. Starts opening the log if needed.
     pub fn mirror_position(self: &Arc<Self>, now: Now, out: &mut Outbox) -> Option<MirrorPosition> {
         let state = &mut *self.state.lock();
         if state.config.mirroring != Mirroring::ReadOnly || state.image.leader != Some(self.me) {
@@ -95,7 +97,7 @@ impl Partition {
         state.mirror_position()
     }
 
-    /// Takes the source's answer to a fetch at `at`, and returns the next position.
+    /// Appends the source's response to a fetch at `at`, and returns the next position.
     ///
     /// # Errors
     /// See [`MirrorError`].
@@ -132,7 +134,7 @@ impl Partition {
         for batch in batches {
             next.add(batch).map_err(MirrorError::Failed)?;
         }
-        // A fault behind good batches comes again with the next answer.
+        // An error after valid batches can wait, because it recurs with the next response.
         if next.sets.is_empty() && needed.is_none() {
             match fault {
                 Some(fault @ (BatchError::Crc { .. } | BatchError::Length { .. })) => {
@@ -165,7 +167,7 @@ impl Partition {
         }
     }
 
-    /// Whether the log has only placeholders from there to its end.
+    /// Whether the log has only placeholders between `from` and its end.
     pub fn is_mirror_gap(&self, from: EndOffset) -> bool {
         let Phase::Serving(serving) = &self.state.lock().phase else { return false };
         serving.log.has_only_placeholders(from.next()).unwrap_or(false)
@@ -173,7 +175,7 @@ impl Partition {
 }
 
 impl Partition {
-    /// The source starts behind the end of the log. Only a log that has never had a batch may follow it there.
+    /// Handles a source whose log start is beyond this log's end. Only a log that has never had a batch may skip ahead.
     fn start_later(
         &self,
         state: &mut State,

@@ -79,10 +79,10 @@ use waiters::Waiters;
 use warming::{CacheMiss, Warming};
 pub(crate) use watches::ReplicaRead;
 
-/// Why a partition is out of service whose folder can no longer be written to.
+/// The offline reason of a partition whose log directory can no longer be written.
 const FOLDER_FAILED: &str = "its log directory has failed";
 
-/// Why a partition could not do what was asked.
+/// Why an operation on a partition failed.
 #[derive(Debug, Error)]
 #[expect(missing_docs, reason = "each message says it")]
 pub enum PartitionError {
@@ -112,10 +112,10 @@ pub enum PartitionError {
     Disk(#[from] DiskError),
 }
 
-/// What a producer with acks=all waits for: records that are to be committed.
+/// A pending append: records whose commit a producer with acks=all waits for.
 ///
-/// An offset alone would not do. This broker may lose the leadership and win it again before the producer
-/// gets its answer, and then other records may stand there.
+/// An offset alone is not enough. This broker may lose and regain the leadership before it responds, and the offset may
+/// then hold other records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Promise {
     /// The last of the records.
@@ -125,7 +125,7 @@ pub struct Promise {
 }
 
 impl Promise {
-    /// What has to be committed.
+    /// The end offset that the high watermark must reach.
     pub fn end(self) -> EndOffset {
         EndOffset::after(self.last)
     }
@@ -137,21 +137,20 @@ impl From<&Appended> for Promise {
     }
 }
 
-/// The ends of a partition's log, all seen at one moment.
+/// A consistent snapshot of a partition's start and end offsets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ends {
     /// The first offset.
     pub log_start: Offset,
-    /// Just behind the last record.
+    /// The offset after the last record.
     pub log_end: EndOffset,
     /// Everything before it is committed.
     pub high_watermark: EndOffset,
-    /// Everything before it belongs to no open transaction.
+    /// The last stable offset: no record before it belongs to an open transaction.
     pub last_stable: EndOffset,
 }
 
-/// How far what is committed lags behind what is written, where nothing but this broker's own sync is
-/// outstanding.
+/// The gap between the high watermark and the log end when only this broker's own sync is outstanding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OwnLag {
     /// Everything before it is committed.
@@ -160,7 +159,7 @@ pub struct OwnLag {
     pub log_end: EndOffset,
 }
 
-/// Which partition, and where it is kept.
+/// A partition's identity and location.
 pub(crate) struct Place {
     /// Its identity.
     pub id: TopicPartition,
@@ -168,19 +167,19 @@ pub(crate) struct Place {
     pub name: Arc<str>,
     /// This broker.
     pub me: BrokerId,
-    /// The log folder that holds it.
+    /// The log directory that holds it.
     pub folder: Arc<Folder>,
     /// Whether it has files there already.
     pub has_files: bool,
-    /// Where to note what should be told.
+    /// The queue of events for the operator.
     pub facts: Arc<Facts>,
-    /// Where to note a sync that its leader may wait for.
+    /// The fetchers to notify of a sync that the leader may wait for.
     pub fetchers: Weak<Fetchers>,
-    /// `replica.fetch.wait.max.ms`: an idle follower fetches so often.
+    /// `replica.fetch.wait.max.ms`: the interval between an idle follower's fetches.
     pub replica_fetch_wait_ms: u32,
     /// Shared by all replicas of the broker.
     pub unread_cache: Arc<UnreadCache>,
-    /// The same.
+    /// Shared by all replicas of the broker.
     pub tier_slot: Arc<TierSlot>,
 }
 
@@ -192,7 +191,7 @@ pub struct Partition {
     /// Changes under the lock.
     folder: ArcSwap<Folder>,
     facts: Arc<Facts>,
-    /// They hold the partitions that they fetch.
+    /// Weak, because the fetchers hold the partitions that they fetch.
     fetchers: Weak<Fetchers>,
     unread_cache: Arc<UnreadCache>,
     tier_slot: Arc<TierSlot>,
@@ -201,15 +200,15 @@ pub struct Partition {
     replica_fetch_wait_ms: u32,
     /// [`Phase::needs_opening`], for requests to read without the lock. [`Partition::enter`] writes it.
     needs_opening: AtomicBool,
-    /// From the configuration, so that a produce to any other topic takes no lock for it.
+    /// Cached from the configuration, so that a produce can check it without the lock.
     validates_schemas: AtomicBool,
-    /// The same for a fetch.
+    /// Cached from the configuration, so that a fetch can check it without the lock.
     is_tiered: AtomicBool,
     idleness: Idleness,
     /// Held while a move ends or a log is discarded, and taken before `state`. The deletion of the topic waits for it, because a
     /// new topic of that name would get in the way of their renames.
     move_end: Mutex<()>,
-    /// Metadata that a tick applies, because `state` was held for long when it came.
+    /// A metadata update that the next tick applies, because `state` was locked for too long when it arrived.
     deferred: Mutex<Option<Box<Metadata>>>,
     state: Mutex<State>,
 }
@@ -219,7 +218,7 @@ type Metadata = (PartitionImage, Arc<TopicConfig>);
 
 struct State {
     phase: Phase,
-    /// Beside the phase, because a move may be asked for before the log is open.
+    /// Separate from the phase, because a move may be requested before the log is open.
     task: Option<LongTask>,
     /// Why the log is to be discarded. The replica fetches nothing meanwhile.
     discard: Option<DiscardReason>,
@@ -310,7 +309,7 @@ impl Partition {
         &self.name
     }
 
-    /// The log folder that holds it.
+    /// The log directory that holds it.
     pub fn folder(&self) -> Arc<Folder> {
         self.folder.load_full()
     }
@@ -334,7 +333,7 @@ impl Partition {
         state.image.min_in_sync(configured).max(to_commit)
     }
 
-    /// Appends batches as the leader. The gain is visible to readers once it is committed.
+    /// Appends batches as the leader. Consumers see the new records once they are committed.
     ///
     /// # Errors
     /// Nothing was appended.
@@ -394,7 +393,7 @@ impl Partition {
         self.open_if_new(state, now)?;
         match state.config.mirroring {
             Mirroring::No => {}
-            // The handler has had another image. The client retries.
+            // The handler saw a different metadata image. The client retries.
             Mirroring::ReadOnly => return Err(PartitionError::NotLeader),
             Mirroring::Stopped { .. } => self.finish_stop(state, now, out)?,
         }
@@ -417,7 +416,8 @@ impl Partition {
         check_epoch(serving.role.leader(), epoch)?;
         let leader = serving.role.leader_mut().ok_or(PartitionError::NotLeader)?;
         if self.idleness.is_idle() {
-            // The followers had all records until now, and the last review is seconds ago.
+            // Record that the followers were caught up until now, because an idle partition's last ISR review was
+            // seconds ago.
             leading::note_quiet_fetches(leader, waiters);
         }
         self.idleness.note_use();
@@ -437,7 +437,7 @@ impl Partition {
             Err(AppendError::Full(error)) => {
                 self.facts.note_full(error, folder.path(), now);
             }
-            // The other replicas can go on without this folder.
+            // The other replicas can continue without this log directory.
             Err(AppendError::Offline(error)) if image.replicas.len() > 1 => {
                 folder.writing_failed(error);
             }
@@ -466,7 +466,7 @@ impl Partition {
         }
     }
 
-    /// The same for a request that was woken before `end` was committed. Waking took it off the list.
+    /// Like `wait_for_commit`, for a request that was woken before `end` was committed. Waking took it off the list.
     pub(crate) fn keep_waiting_for_commit(&self, end: EndOffset, ticket: Ticket) {
         let mut state = self.state.lock();
         if state.is_open_question(end) {
@@ -474,8 +474,8 @@ impl Partition {
         }
     }
 
-    /// What is written and will be committed as soon as this broker has synced it; `None` where that
-    /// is nothing, or where other replicas have a say.
+    /// The range that will be committed as soon as this broker has synced it. `None` if it is empty, or if the commit
+    /// also depends on other replicas.
     pub fn own_lag(&self) -> Option<OwnLag> {
         let state = self.state.lock();
         let Phase::Serving(serving) = &state.phase else { return None };
@@ -488,7 +488,7 @@ impl Partition {
     /// Whether everything before `end` is committed. At the end of a move that is not known for a moment.
     ///
     /// # Errors
-    /// When the partition went out of service: it will not be.
+    /// The partition went out of service, so the records will not be committed.
     pub fn is_committed(&self, end: EndOffset) -> Result<bool, PartitionError> {
         match self.committed_end(LeaderEpoch::NONE) {
             Err(PartitionError::Opening) => Ok(false),
@@ -496,10 +496,10 @@ impl Partition {
         }
     }
 
-    /// Whether the records of a promise are committed. At the end of a move that is not known for a moment.
+    /// Whether the records of a pending append are committed. At the end of a move that is not known for a moment.
     ///
     /// # Errors
-    /// They will not be: the partition went out of service, or another leader has replaced them.
+    /// They will never be committed: the partition went out of service, or another leader has replaced them.
     pub fn is_kept(&self, promise: Promise) -> Result<bool, PartitionError> {
         let mut state = self.state.lock();
         if matches!(state.phase, Phase::Opening) {
@@ -507,7 +507,7 @@ impl Partition {
         }
         let end = committed_end(&mut state.phase, LeaderEpoch::NONE)?;
         let log = &state.phase.serving()?.log;
-        // Retention removes only what is committed. What stands there then has no epoch any more.
+        // An offset without an epoch was removed by retention, which removes only committed records.
         let is_replaced = log.epoch_of(promise.last).is_some_and(|epoch| epoch != promise.epoch);
         if is_replaced || !log.log_end().covers(promise.last) {
             return Err(PartitionError::NotLeader);
@@ -527,7 +527,7 @@ impl Partition {
         serving.role.leader().into_iter().flat_map(Leader::counted).collect()
     }
 
-    /// Where what is committed ends. `epoch` as for [`Partition::append_in`].
+    /// The high watermark. `epoch` is as for [`Partition::append_in`].
     ///
     /// # Errors
     /// When this broker does not lead the partition in that epoch, or it is out of service.
@@ -535,11 +535,11 @@ impl Partition {
         committed_end(&mut self.state.lock().phase, epoch)
     }
 
-    /// The same, and has the work `due` of a coordinator done once that has moved,
-    /// or will not any more.
+    /// Like `committed_end`, and schedules a coordinator's work `due` for when the high watermark moves, or can no
+    /// longer move.
     ///
     /// # Errors
-    /// As above; nobody is attended to then.
+    /// As for `committed_end`. No work is scheduled then, unless the log is being opened.
     pub(crate) fn watch_commits(
         &self,
         epoch: LeaderEpoch,
@@ -559,19 +559,19 @@ impl Partition {
         self.wait_for_next_move(ticket);
     }
 
-    /// The same. Returns whether the partition may have changed since the reader last registered.
+    /// Like `wait_for_move`. Returns whether the partition may have changed since the reader last registered.
     pub(crate) fn wait_for_next_move(&self, ticket: Ticket) -> bool {
         self.state.lock().waiters.add_reader(ticket)
     }
 
-    /// Takes a request off the lists.
+    /// Removes a request from all wait lists.
     pub fn stop_waiting(&self, ticket: Ticket) {
         self.state.lock().waiters.remove(ticket);
     }
 }
 
 impl State {
-    /// Whether everything before `end` may yet be committed.
+    /// Whether the commit of the records before `end` is still pending.
     fn is_open_question(&self, end: EndOffset) -> bool {
         match &self.phase {
             Phase::Serving(serving) => serving.high_watermark() < end,

@@ -1,4 +1,4 @@
-//! A partition's side of its move to another log folder: see [`crate::moves`].
+//! A partition's side of its move to another log directory: see [`crate::moves`].
 
 use super::leading::leads_on;
 use super::lifecycle::role_of;
@@ -15,41 +15,41 @@ use headwater_log::{Log, LogFolder};
 use headwater_types::Now;
 use std::sync::Arc;
 
-/// A copy of a replica on its way to another folder.
+/// The status of a future replica: the copy in the target log directory of a move.
 pub struct FutureStatus {
-    /// Where it goes.
+    /// The target log directory.
     pub folder: Arc<Folder>,
     /// Its bytes.
     pub size_bytes: u64,
-    /// Offsets that it lags behind the replica.
+    /// The number of offsets by which it lags behind the replica.
     pub offset_lag: i64,
 }
 
-/// The replica's answer to its copy.
+/// The result of reading from the replica for its copy.
 pub(crate) enum Source {
-    /// Nothing any more: the move was called off, or the partition is gone.
+    /// The move was cancelled, or the partition is gone.
     Gone,
-    /// The log is being opened by somebody else.
+    /// Another task is opening the log.
     NotOpen,
-    /// The copy has to follow this.
+    /// The next chunk to apply to the copy.
     Piece(Piece),
-    /// Nothing for the moment.
+    /// The copy has caught up for now.
     End,
 }
 
-/// How the end of a move went.
+/// The outcome of a move's final step.
 pub(crate) enum Finish {
-    /// The partition serves from its new folder.
+    /// The partition serves from its new log directory.
     Done,
-    /// It was called off, or the partition is gone.
+    /// The move was cancelled, or the partition is gone.
     Gone,
-    /// A sync is under way; its end has the move go on.
+    /// A sync is in flight. The move resumes when it completes.
     AfterSync,
 }
 
 impl Partition {
-    /// Decides on a request to have the replica in a folder. `Some` is a move to begin. A move to another
-    /// folder is called off, and so is a compaction, whose result would be void.
+    /// Handles a request to put the replica in a log directory, and returns the move to begin, if any. It cancels a
+    /// move to another log directory, and a compaction, whose result would be invalid.
     ///
     /// # Errors
     /// When the partition is out of service.
@@ -95,8 +95,8 @@ impl Partition {
         }
     }
 
-    /// Copies what is left and has the partition served from its new folder. The log is taken out for that
-    /// long, so requests wait as for a log that is being opened.
+    /// Copies the rest, and switches the partition to its new log directory. The log is unavailable meanwhile, so
+    /// requests wait as for a log that is being opened.
     pub(crate) fn finish_move(
         self: &Arc<Self>,
         moving: &Arc<Move>,
@@ -152,7 +152,8 @@ impl Partition {
                 });
             }
             Err(_) => {
-                // The move may have been called off by a wish for the folder that the replica is in again.
+                // A request to move back may have replaced this move. The replica is in that log directory again, so
+                // drop it.
                 if state.moving().is_some_and(|next| Arc::ptr_eq(next.to(), &from)) {
                     state.task = None;
                 }
@@ -163,7 +164,7 @@ impl Partition {
         outcome
     }
 
-    /// Ends the time in which a move had the log. The metadata may have changed meanwhile.
+    /// Returns the log to service after a move's final step. The metadata may have changed meanwhile.
     fn put_back(self: &Arc<Self>, state: &mut State, mut next: Phase, out: &mut Outbox) {
         let durability = state.durability();
         let State { phase, image, config, waiters, .. } = state;
@@ -181,13 +182,13 @@ impl Partition {
                     // The copy was synced.
                     leader.synced(serving.log.durable_end());
                 }
-                // The folder may have taken it off its list meanwhile, or never had it there.
+                // The log directory may have removed the partition from its dirty list meanwhile, or never listed it.
                 serving.sync = SyncState::default();
                 self.list_if_dirty(serving);
                 match serving.role.leader() {
                     Some(_) => {
                         waiters.put_back(before, serving.high_watermark(), out);
-                        // Other replicas may be in sync than before, and a deadline may have passed.
+                        // The ISR may have changed, and a deadline may have passed.
                         waiters.in_sync_changed(out);
                     }
                     None => waiters.wake_all(out),
@@ -203,8 +204,8 @@ impl Partition {
         self.enter(phase, next);
     }
 
-    /// Copies the rest, makes the copy the replica, and deletes the log in the old folder. All of it is
-    /// durable on return.
+    /// Copies the rest, makes the copy the replica, and deletes the log in the old log directory. All of it is durable
+    /// on return.
     fn change_folder(
         &self,
         moving: &Move,
@@ -263,7 +264,7 @@ impl Partition {
         }
     }
 
-    /// The copy that is on its way to another folder, if there is one.
+    /// The status of the future replica, if a move is in progress.
     pub fn future(&self) -> Option<FutureStatus> {
         let state = self.state.lock();
         let moving = state.moving()?;
@@ -279,7 +280,7 @@ impl Partition {
         })
     }
 
-    /// How a fact names it, held in this folder.
+    /// Identifies the replica in the given log directory, for events.
     pub(crate) fn replica_in(&self, folder: &Folder) -> Replica {
         Replica {
             topic: Arc::clone(&self.name),
@@ -289,12 +290,12 @@ impl Partition {
     }
 }
 
-/// Why a replica has not changed its folder.
+/// Why a replica has not changed its log directory.
 enum Stuck {
-    /// It is where it was.
+    /// The replica is still in its old log directory.
     Here(MoveError),
-    /// It is in both, or will be after a crash, and the old one cannot be told from the new one for
-    /// long.
+    /// The replica is in both log directories, or will be after a crash, and the old copy cannot be reliably told from
+    /// the new one.
     Between(MoveError),
 }
 

@@ -1,7 +1,7 @@
 //! Lets a consumer read from a replica in its own rack (KIP-392).
 //!
-//! The leader names that replica in place of records. A follower serves only what it knows to be committed, and only while
-//! it is in sync. In any doubt it sends the consumer back to the leader.
+//! The leader returns that preferred read replica instead of records. A follower serves only records that it knows to
+//! be committed, and only while it is in sync. If in doubt, it sends the consumer back to the leader.
 
 use super::{Partition, PartitionError, PartitionRead, ReadRequest, State, check_epoch};
 use headwater_metadata::image::Image;
@@ -9,8 +9,8 @@ use headwater_replication::Role;
 use headwater_types::{BrokerId, LeaderEpoch, Now};
 
 impl Partition {
-    /// Reads as leader or as follower. If the leader knows a replica that is nearer to `rack`,
-    /// there are no records, and that replica is named.
+    /// Reads as leader or as follower. If the leader knows a replica that is nearer to `rack`, it returns that replica
+    /// and no records.
     ///
     /// # Errors
     /// As [`Partition::read`].
@@ -37,7 +37,7 @@ impl Partition {
                     if let Some(near) =
                         leader.followers_with(request.offset).find(|id| is_near(*id))
                     {
-                        // The leader alone tells a consumer that its offset is wrong.
+                        // Validate the offset before redirecting, because only the leader may report it as wrong.
                         let request = ReadRequest { bytes_max: 0, at_least_one: false, ..*request };
                         if let Ok(read) = serving.read(&request) {
                             let near = read.divergence.is_none().then_some(near);

@@ -1,4 +1,4 @@
-//! Opens logs: one that has files by a task, without the partition's lock.
+//! Opens logs. A log that has files is opened by a task, without the partition's lock.
 //!
 //! After a crash the opening of a log reads it from its recovery point on, which may take seconds. The
 //! requests for that log wait and are woken together, and the workers go on with other requests. A log
@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 impl Partition {
-    /// Has a task open the log if it has files, and does not wait for that.
+    /// Queues a task that opens the log if it has files, and does not wait for it.
     pub(crate) fn open_soon(self: &Arc<Self>, now: Now, out: &mut Outbox) {
         self.begin_opening(&mut self.state.lock(), now, out);
     }
@@ -41,7 +41,7 @@ impl Partition {
         out: &mut Outbox,
     ) -> bool {
         let mut state = self.state.lock();
-        // Clients of a partition that another broker leads are to be sent there at once.
+        // If another broker leads, redirect the client at once.
         if !state.phase.needs_opening() || state.followed(self.me).is_some() {
             return false;
         }
@@ -125,8 +125,8 @@ impl Partition {
             }
             Err(error) => {
                 match &error {
-                    // Files of an earlier topic with this name must be put away, which needs a little
-                    // room. The next request tries it again.
+                    // Files of an earlier topic with this name must be moved away, which needs a little disk space. The
+                    // next request retries.
                     OpenError::Disk(error) if error.is_full() => {
                         self.facts.note_full(error, folder.path(), now);
                     }
@@ -179,7 +179,7 @@ impl Partition {
         }
     }
 
-    /// Bytes of the segments in its folder, for a log that is not open.
+    /// Bytes of the segments in its directory, for a log that is not open.
     pub(super) fn bytes_in_files(&self) -> Result<u64, DiskError> {
         let held_in = self.folder.load();
         let folder = held_in.path().join(self.identity().folder_name());
@@ -200,7 +200,7 @@ pub(super) struct EndsOpening<'a>(pub &'a Partition);
 
 impl Drop for EndsOpening<'_> {
     fn drop(&mut self) {
-        // Otherwise another task may have begun to open the log since.
+        // Without a panic, leave the phase alone, because another task may have begun to open the log since.
         if !std::thread::panicking() {
             return;
         }

@@ -52,7 +52,7 @@ struct Chunk {
 }
 
 impl UnreadCache {
-    /// Takes the broker's setting.
+    /// Applies `log.unread.cache.bytes`.
     pub fn set_limit(&self, bytes: Option<u64>) {
         self.queue.lock().chunks_max =
             bytes.and_then(|bytes| usize::try_from(bytes / CHUNK_BYTES).ok());
@@ -88,7 +88,8 @@ impl Chunk {
     fn evict(&self, now: Now) {
         let Some(partition) = self.partition.upgrade() else { return };
         let slice = match &*partition.state.lock() {
-            // The kernel only begins to write dirty pages. So the slice includes the earlier chunks, which are clean by now.
+            // For dirty pages the kernel only starts writeback. So the slice includes the earlier chunks, which are
+            // clean by now.
             state @ State { phase: Phase::Serving(serving), .. } if state.is_unread(now) => {
                 serving.log.segment_prefix(self.segment, self.end)
             }
@@ -102,7 +103,7 @@ impl Chunk {
 }
 
 impl Partition {
-    /// Counts the chunks that an append of so many bytes has filled.
+    /// Tracks the chunks that an append of `bytes` bytes has filled.
     pub(super) fn note_cached(
         self: &Arc<Self>,
         state: &State,
@@ -125,7 +126,7 @@ impl Partition {
 }
 
 impl State {
-    /// Whether no reader of the replica's older records is in sight.
+    /// Whether no reader of the replica's older records is expected.
     fn is_unread(&self, now: Now) -> bool {
         let is_recent = |at_ms| now.monotonic_ms.saturating_sub(at_ms) < CONSUMED_MS;
         // Cleaners and coordinators read compacted topics, and a follower that is out of sync reads to catch up.

@@ -1,13 +1,12 @@
-//! Where a partition stands, from the broker's start to the deletion of its topic.
+//! A partition's phases, from the broker's start to the deletion of its topic.
 //!
 //! ```text
 //! Closed ──> Opening ──> Serving ──> Offline
 //!    └───────────────────^
 //! ```
 //!
-//! A log without files is opened without the phase in between. A deletion may end any phase. A replica that
-//! discards its log passes through `Opening` and is closed again.
-//! Only a serving partition has a log, and with it a role and a state of its syncs.
+//! A log without files skips `Opening`. A deletion may end any phase. A replica that discards its log passes through
+//! `Opening` and is closed again. Only a serving partition has a log, a role and a sync state.
 
 use super::full_disk::FullDisk;
 use super::mirroring::Mirrored;
@@ -33,7 +32,7 @@ pub(super) enum Phase {
     Offline(Arc<str>),
     /// The topic was deleted.
     Deleted {
-        /// Whether a sync or an opening has yet to end. Its end then removes the files.
+        /// Whether a sync or an opening is still running. It removes the files when it completes.
         files_in_use: bool,
     },
 }
@@ -62,7 +61,7 @@ impl Phase {
     }
 }
 
-/// An open log, and what goes with it.
+/// An open log and its associated state.
 pub(super) struct Serving {
     pub log: Log,
     pub role: Role,
@@ -91,12 +90,12 @@ impl Serving {
         }
     }
 
-    /// The ends that clients see.
+    /// The start and end offsets that clients see.
     pub fn ends(&self) -> Ends {
         Ends { log_start: self.log_start(), ..self.local_ends() }
     }
 
-    /// The ends of the log, which replicas see.
+    /// The local log's start and end offsets, which replicas see.
     pub fn local_ends(&self) -> Ends {
         let high_watermark = self.high_watermark();
         Ends {
@@ -112,9 +111,8 @@ impl Serving {
     }
 }
 
-/// Long work on a partition beside its requests. There is one at a time: a move takes the place of a
-/// compaction, which finds that out at its next step. Retention leaves a log alone that is being
-/// compacted. The opening of the files is a phase of its own.
+/// Long background work on a partition. Only one runs at a time: a move replaces a compaction, which notices that at
+/// its next step. Retention skips a log that is being compacted. Opening the files is a phase instead.
 pub(super) enum LongTask {
     Move(Arc<Move>),
     Compaction(Turn),

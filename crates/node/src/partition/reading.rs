@@ -1,4 +1,4 @@
-//! Reads of consumers, and looks into the leader's log.
+//! Consumer reads, and direct access to the leader's log.
 
 use super::phase::{Phase, Serving};
 use super::tiering::Tiered;
@@ -21,15 +21,15 @@ pub enum Isolation {
 /// A request to read a partition.
 #[derive(Clone, Copy, Debug)]
 pub struct ReadRequest {
-    /// From where on.
+    /// The first offset to read.
     pub offset: Offset,
-    /// How much at most, in bytes.
+    /// The maximum number of bytes to return.
     pub bytes_max: usize,
-    /// Whether the first batch is to be given even if it is larger than `bytes_max`.
+    /// Whether to return the first batch even if it is larger than `bytes_max`.
     pub at_least_one: bool,
     /// The visible part of the log.
     pub isolation: Isolation,
-    /// The epoch the reader believes in, or -1.
+    /// The leader epoch that the reader knows, or -1.
     pub current_epoch: LeaderEpoch,
     /// The epoch of the last record the reader has, or -1.
     pub last_fetched_epoch: LeaderEpoch,
@@ -42,27 +42,27 @@ pub struct PartitionRead {
     pub records: Read,
     /// Everything before it is committed.
     pub high_watermark: EndOffset,
-    /// Everything before it belongs to no open transaction.
+    /// The last stable offset: no record before it belongs to an open transaction.
     pub last_stable: EndOffset,
     /// The first offset.
     pub log_start: Offset,
     /// Set, with no records, when the reader must truncate first.
     pub divergence: Option<EpochEnd>,
-    /// Aborted transactions within what was read, for readers of committed records.
+    /// The aborted transactions in the returned range, for `read_committed` consumers.
     pub aborted: Vec<AbortedTransaction>,
 }
 
 impl Partition {
-    /// Reads for a consumer. The caller counts its answer with [`Partition::count_answered`]. It never waits for tiered storage,
-    /// and gives no records until they are downloaded.
+    /// Reads for a consumer. The caller counts its response with [`Partition::count_answered`]. It never waits for
+    /// tiered storage, and returns no records until they are downloaded.
     ///
     /// # Errors
-    /// Nothing can be read from there, here.
+    /// This broker cannot serve that offset.
     pub fn read(&self, request: &ReadRequest, now: Now) -> Result<PartitionRead, PartitionError> {
         let mut state = self.state.lock();
         state.consumed_ms = Some(now.monotonic_ms);
         let read = self.read_from(&mut state, request, now);
-        // A read in front of the damage succeeds, and may have found it.
+        // A read before the damage succeeds, but may still have detected it.
         if let Phase::Serving(serving) = &state.phase {
             self.note_damage(&serving.log);
         }
@@ -109,7 +109,7 @@ impl Partition {
         serving.read(request)
     }
 
-    /// The ends of the log, as its leader sees them.
+    /// The log's start and end offsets, as its leader sees them.
     ///
     /// # Errors
     /// When this broker does not lead it in that epoch, or it cannot be opened.
@@ -117,7 +117,7 @@ impl Partition {
         self.with_log(current_epoch, now, |log| log.ends)
     }
 
-    /// Lets `f` look into the log, as its leader.
+    /// Calls `f` with a view of the leader's log.
     ///
     /// # Errors
     /// When this broker does not lead it in that epoch, or it cannot be opened.
@@ -148,7 +148,7 @@ impl Serving {
         self.check_restored()?;
         let ends = self.ends();
         if self.log.latest_epoch().is_some_and(|latest| latest < request.last_fetched_epoch) {
-            // As in Kafka: the consumer's position is not one of this log.
+            // As in Kafka: the consumer's position does not belong to this log.
             return Err(leading::out_of_range(&self.log, request.offset).into());
         }
         let Ok(divergence) = self.divergence(request) else {
@@ -187,7 +187,7 @@ impl Serving {
 }
 
 impl Ends {
-    /// The answer to a read at an offset that brings no records.
+    /// An empty read result at an offset.
     pub(super) fn without_records(self, offset: Offset) -> PartitionRead {
         PartitionRead {
             records: Read { slices: Vec::new(), bytes: 0, first: offset, next: offset },
@@ -200,7 +200,7 @@ impl Ends {
     }
 }
 
-/// [`Log::epoch_end`] for the roles of a replica.
+/// [`Log::epoch_end`], converted to the type that the replica roles use.
 pub(crate) fn epoch_end(log: &Log, epoch: LeaderEpoch) -> Option<EpochEnd> {
     log.epoch_end(epoch).map(|known| EpochEnd { epoch: known.epoch, end: known.end })
 }
@@ -209,11 +209,11 @@ pub(crate) fn epoch_end(log: &Log, epoch: LeaderEpoch) -> Option<EpochEnd> {
 pub struct LogView<'a> {
     /// The log.
     pub log: &'a mut Log,
-    /// Its ends.
+    /// Its start and end offsets.
     pub ends: Ends,
     /// The epoch in which this broker leads it.
     pub epoch: LeaderEpoch,
-    /// Whether an earlier leader may have told of a later end than this one can yet (KIP-207).
+    /// Whether an earlier leader may have reported a higher end offset than this one can yet (KIP-207).
     pub is_end_unknown: bool,
     /// Whether a mirror copies it. Then its epochs are the source's, and `epoch` has not begun in it.
     pub(crate) is_read_only: bool,

@@ -70,8 +70,8 @@ impl Partition {
 }
 
 impl Serving {
-    /// Reads a tiered partition, as far as that differs from reading its log. `read` comes without records. Returns the offset
-    /// at which the local log has to be read, if it has.
+    /// Does the tier-specific part of a read. `read` has no records on entry. Returns the offset at which to read the
+    /// local log, if that is needed.
     pub(super) fn read_tiered(
         &self,
         tier: &Tiered,
@@ -123,7 +123,8 @@ impl Serving {
         Ok(None)
     }
 
-    /// Where a consumer's log has left this one (KIP-320). `None` also if the consumer does not name the epoch of its last record.
+    /// Where a consumer's history diverges from this log (KIP-320). Also `None` if the consumer does not send the epoch
+    /// of its last record.
     pub(super) fn divergence(&self, request: &ReadRequest) -> Result<Option<EpochEnd>, NoManifest> {
         let epoch = request.last_fetched_epoch;
         let uploaded = match self.tier.as_ref().map(|tier| tier.epoch_end(&self.log, epoch)) {
@@ -138,7 +139,8 @@ impl Serving {
 }
 
 impl Tiered {
-    /// The end of an epoch that the log has forgotten with its uploaded records. `None` if the log's answer holds.
+    /// The end of an epoch that the local log has dropped along with its uploaded records. `None` if the local log's
+    /// result applies.
     fn epoch_end(&self, log: &Log, epoch: LeaderEpoch) -> Result<Option<EpochEnd>, NoManifest> {
         let first_local = log.epoch_starts().next();
         let is_local = first_local.is_some_and(|(first, _)| first <= epoch);
@@ -172,7 +174,7 @@ impl LogView<'_> {
         found
     }
 
-    /// The start for clients.
+    /// The log start offset that clients see.
     pub(crate) fn known_start(&self) -> Result<Offset, SearchError> {
         let Some(tier) = self.tier else { return Ok(self.log.log_start()) };
         tier.start(self.log).ok_or(SearchError::Pending)
@@ -225,7 +227,7 @@ impl LogView<'_> {
             if let Some(found) = self.find_remote(largest, ticket)? {
                 return Ok(Some(found));
             }
-            // That record is deleted, cut or local.
+            // That record is deleted, truncated or local.
             wanted = *wanted.start()..=largest - 1;
         }
         Ok(local)
@@ -259,7 +261,7 @@ impl LogView<'_> {
     }
 }
 
-/// Clients retry after it. A disk's error would fail the log directory.
+/// Converts a store error into a retriable one. Reporting it as a disk error would fail the log directory.
 fn failed(error: Error) -> PartitionError {
     PartitionError::Offline(Arc::from(error.message))
 }

@@ -1,4 +1,4 @@
-//! A partition's part in the syncs of its folder: see [`crate::folder`].
+//! A partition's part in the syncs of its log directory: see [`crate::folder`].
 
 use super::phase::{LongTask, Phase, Serving};
 use super::{Partition, State};
@@ -8,17 +8,17 @@ use headwater_log::{DiskError, SyncPlan};
 use headwater_replication::Role;
 use std::sync::Arc;
 
-/// How an open log stands with the syncs of its folder.
+/// An open log's state in the syncs of its log directory.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum SyncState {
     /// No sync covers it.
     Idle {
-        /// Whether the folder has it on the list for its next sync.
+        /// Whether the log directory has listed it for the next sync.
         is_listed: bool,
     },
-    /// A sync covers what was written before it.
+    /// A sync is in flight, and covers the writes from before it began.
     UnderWay {
-        /// Whether the folder has it on the list for the sync after this one.
+        /// Whether the log directory has listed it for the sync after this one.
         is_listed: bool,
     },
     /// No sync begins, because a move is about to end.
@@ -35,12 +35,12 @@ impl Default for SyncState {
 }
 
 impl SyncState {
-    /// Whether a sync has yet to end.
+    /// Whether a sync is in flight.
     pub fn is_under_way(self) -> bool {
         matches!(self, Self::UnderWay { .. } | Self::Held { is_under_way: true })
     }
 
-    /// The folder has taken the partition off its list, and may have begun a sync of it.
+    /// The log directory has taken the partition off its dirty list, and may have begun to sync it.
     fn taken_off_list(&mut self, has_begun: bool) {
         *self = match *self {
             Self::Idle { .. } if !has_begun => Self::Idle { is_listed: false },
@@ -59,8 +59,8 @@ impl SyncState {
 }
 
 impl Partition {
-    /// What the next sync of a folder must cover of it. `None` if nothing is dirty, and if the partition has
-    /// moved to another folder since it was listed.
+    /// The partition's plan for the next sync of a log directory. `None` if nothing is dirty, or if the partition has
+    /// moved to another log directory since it was listed.
     pub(crate) fn begin_sync(&self, folder: &Folder, out: &mut Outbox) -> Option<SyncPlan> {
         let state = &mut *self.state.lock();
         if !self.is_held_in(folder) {
@@ -68,7 +68,7 @@ impl Partition {
         }
         let Phase::Serving(serving) = &mut state.phase else { return None };
         if let (SyncState::Idle { .. }, Some(failure)) = (serving.sync, serving.log.failure()) {
-            // Nothing of it will be synced, so requests would wait for that without end.
+            // A failed log is never synced, so requests would wait forever.
             let reason = failure.to_string();
             self.take_offline(state, &reason, out);
             return None;
@@ -82,7 +82,7 @@ impl Partition {
         plan
     }
 
-    /// A sync has ended. More may be committed now, or nothing will be any more.
+    /// Handles a completed sync. Success may advance the high watermark, and failure takes the partition offline.
     pub(crate) fn complete_sync(
         self: &Arc<Self>,
         plan: SyncPlan,
@@ -123,14 +123,14 @@ impl Partition {
         }
     }
 
-    /// Puts a log on the folder's list for the next sync if something of it is not synced.
+    /// Lists a log for its log directory's next sync if it has unsynced data.
     pub(super) fn list_if_dirty(self: &Arc<Self>, serving: &mut Serving) {
         if serving.log.is_dirty() {
             self.list(serving);
         }
     }
 
-    /// Puts a log on the folder's list for the next sync, once.
+    /// Lists a log for its log directory's next sync, unless it is listed already.
     pub(super) fn list(self: &Arc<Self>, serving: &mut Serving) {
         if let SyncState::Idle { is_listed } | SyncState::UnderWay { is_listed } = &mut serving.sync
             && !std::mem::replace(is_listed, true)

@@ -1,7 +1,7 @@
 //! A replica's state in tiered storage. `uploading.rs` serves the leader's uploader, and `remote_reads.rs` serves clients.
 //!
-//! A tiered partition has two starts. The log's is the local one, and replicas know no other. Clients see the manifest's. Only
-//! the leader has the manifest, from its uploader's first step on.
+//! A tiered partition has two start offsets. The log has the local one, and replicas know no other. Clients see the
+//! manifest's. Only the leader has the manifest, once its uploader has run its first step.
 
 use super::phase::Serving;
 use super::{NotFollowed, Partition, PartitionError};
@@ -14,7 +14,7 @@ use headwater_tier::internal::{Manifest, Place};
 use headwater_types::{EndOffset, LeaderEpoch, Now, Offset, TopicPartition};
 use std::sync::Arc;
 
-/// It holds for one tier id and one leadership. None of it is stored.
+/// A replica's in-memory tier state. It is valid for one tier id and one leader epoch.
 pub(super) struct Tiered {
     pub slot: Arc<TierSlot>,
     pub place: Place,
@@ -22,17 +22,17 @@ pub(super) struct Tiered {
     pub leader_epoch: Option<LeaderEpoch>,
     /// Whether the metadata says that the store has a segment of this partition.
     pub has_uploads: bool,
-    /// The last confirmed one.
+    /// The last confirmed manifest.
     pub manifest: Option<Arc<Manifest>>,
     /// The records before it are to be deleted from both tiers.
     pub wanted_start: Offset,
 }
 
 impl Tiered {
-    /// The start for clients, if it is known.
+    /// The log start offset that clients see, if it is known.
     pub fn start(&self, log: &Log) -> Option<Offset> {
         match &self.manifest {
-            // The manifest follows a local start that has jumped ahead only with its next write.
+            // If the local start has jumped ahead, the manifest catches up only at its next write.
             Some(manifest) if manifest.segments.is_empty() => {
                 Some(manifest.start.max(log.log_start()))
             }
@@ -46,7 +46,7 @@ impl Tiered {
         self.has_uploads && self.manifest.is_none()
     }
 
-    /// Has the uploader delete the records before an offset.
+    /// Asks the uploader to delete the records before an offset.
     pub fn want_start(&mut self, start: Offset, partition: TopicPartition) {
         if start > self.wanted_start {
             self.wanted_start = start;
@@ -54,7 +54,7 @@ impl Tiered {
         }
     }
 
-    /// The start of a follower that lacks records before its leader's local start, and the producers there.
+    /// The start offset and the producer snapshot for a follower that lacks records before its leader's local start.
     ///
     /// # Errors
     /// The store has not answered yet, or has failed.
@@ -72,8 +72,8 @@ impl Tiered {
         }
     }
 
-    /// The leader refuses to name its local start before it has fitted the manifest to its log. After an unclean election the
-    /// follower might start at a segment that is about to be cut.
+    /// The leader does not report its local start until it has reconciled the manifest with its log. After an unclean
+    /// election the follower might start at a segment that is about to be truncated.
     pub fn check_start_for_replica(&self) -> Result<(), PartitionError> {
         match self.lacks_manifest() && self.slot.remote().is_some() {
             true => Err(PartitionError::Offline(Arc::from("its manifest is not loaded yet"))),
@@ -83,7 +83,8 @@ impl Tiered {
 }
 
 impl Partition {
-    /// To be called when the role or the config may have changed. Returns whether the tier's state has begun anew or ended.
+    /// Call this when the role or the config may have changed. Returns whether the tier state was created, reset or
+    /// removed.
     pub(super) fn follow_tier(&self, serving: &mut Serving, config: &TopicConfig) -> bool {
         let Some(topic) = &config.tier else { return serving.tier.take().is_some() };
         let leader_epoch = serving.role.leader().map(Leader::epoch);
@@ -109,7 +110,7 @@ impl Partition {
         true
     }
 
-    /// The same for a log that goes into service. Its uploader may have waited for that.
+    /// Like `follow_tier`, for a log that goes into service. Wakes its uploader, which may have waited for that.
     pub(super) fn resume_tier(&self, serving: &mut Serving, config: &TopicConfig) {
         self.follow_tier(serving, config);
         if serving.tier.is_some() && serving.role.leader().is_some() {
@@ -119,7 +120,7 @@ impl Partition {
 }
 
 impl Serving {
-    /// The start for clients. It is 0 while it is unknown, so that no valid position looks wrong.
+    /// The log start offset that clients see. It is 0 while unknown, so that no valid position looks out of range.
     pub fn log_start(&self) -> Offset {
         match &self.tier {
             None => self.log.log_start(),
@@ -138,10 +139,10 @@ impl Serving {
         self.is_remote(offset) || manifest.is_some_and(|manifest| manifest.end().covers(offset))
     }
 
-    /// A blank log must continue behind the uploaded records, and only the manifest tells where that is.
+    /// An empty log must continue after the uploaded records, and only the manifest has that offset.
     ///
     /// # Errors
-    /// The log has yet to learn that. Clients and followers retry.
+    /// The manifest is not loaded yet. Clients and followers retry.
     pub fn check_restored(&self) -> Result<(), PartitionError> {
         match &self.tier {
             Some(tier) if tier.lacks_manifest() && self.log.log_end() == EndOffset(0) => {
@@ -155,7 +156,7 @@ impl Serving {
 /// Closes a follower's active segment once the leader has deleted a part of it, because only closed segments are removed.
 pub(super) fn roll_behind_leader(log: &mut Log, leaders_start: Offset, now: Now) {
     if log.last_segment().is_some_and(|(base, _)| base < leaders_start.0) {
-        // The next answer tries again, and the next append reports a full or failed disk.
+        // The next fetch response triggers a retry, and the next append reports a full or failed disk.
         let _ = log.roll(now.wall_ms);
     }
 }

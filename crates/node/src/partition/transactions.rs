@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// Lets a producer's batch into its transaction: see [`Verification`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Proof {
-    /// Another leader may have appended a marker in a later one.
+    /// The leader epoch of the verification. Another leader may have appended a marker in a later epoch.
     epoch: LeaderEpoch,
     verification: Option<Verification>,
 }
@@ -147,7 +147,7 @@ impl Partition {
         has_records.is_ok_and(|has| !has) && serving.log.damage().is_none()
     }
 
-    /// Whether a marker is committed. If not, the node's markers are attended to once that may have changed.
+    /// Whether a marker is committed. If not, the node's marker queue runs again once that may have changed.
     ///
     /// # Errors
     /// As [`Partition::is_kept`].

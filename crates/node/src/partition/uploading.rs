@@ -45,11 +45,12 @@ pub struct TierStatus {
 
 #[doc(hidden)]
 impl Partition {
-    /// `None` unless this broker leads a tiered partition and its log is open. The opening begins if it is due, and so does a new
-    /// segment.
+    /// `None` unless this broker leads a tiered partition and its log is open. Starts opening the log if needed, and
+    /// rolls the segment if that is due.
     pub fn tier_lead(self: &Arc<Self>, now: Now, out: &mut Outbox) -> Option<TierLead> {
         let state = &mut *self.state.lock();
-        // Old metadata may name a leader whose log has lost records since. Its claim would cut them from the manifest.
+        // Stale metadata may name a leader whose log has lost records since. Claiming the manifest would truncate them
+        // there too.
         let leads = state.image.leader == Some(self.me) && self.tier_slot.has_caught_up();
         if state.config.tier.is_none() || !leads {
             return None;
@@ -69,7 +70,7 @@ impl Partition {
     /// The state of the log, without `partitions` and `configs`. It may block on the disk.
     ///
     /// # Errors
-    /// `lead` no longer holds, or the log cannot be read.
+    /// `lead` is out of date, or the log cannot be read.
     pub fn tier_state(&self, lead: &TierLead) -> Result<Local, Error> {
         let mut state = self.state.lock();
         // After a start each segment is read once for its timestamp. Requests get the lock in between.
@@ -113,7 +114,7 @@ impl Partition {
     /// Opens the closed segment that ends at `end`, from the batch that has `from`. Its bytes are read without the lock.
     ///
     /// # Errors
-    /// `lead` no longer holds, or the log is damaged or cannot be read.
+    /// `lead` is out of date, or the log is damaged or cannot be read.
     pub fn tier_open(
         &self,
         lead: &TierLead,
@@ -138,7 +139,8 @@ impl Partition {
         Ok(Source { batches: Box::new(reader), aborted: aborted.collect(), snapshot })
     }
 
-    /// Takes the result of a step of the uploader, unless `lead` no longer holds. The log may delete all before `local_start`.
+    /// Applies the result of an uploader step, unless `lead` is out of date. The log may delete all records before
+    /// `local_start`.
     pub fn tier_recorded(
         self: &Arc<Self>,
         lead: &TierLead,
@@ -158,7 +160,7 @@ impl Partition {
         // A new leader's high watermark may lag behind the manifest. A later step moves the start further.
         let limit = serving.high_watermark();
         let start = local_start.min(manifest.end().next()).min(limit.next());
-        // Only a log with a damaged tail refuses, and it keeps its records until it is repaired.
+        // Only a log with a damaged tail rejects the deletion, and it keeps its records until it is repaired.
         if start > serving.log.log_start()
             && let Ok(start) = serving.log.delete_records(start, limit)
             && let Some(leader) = serving.role.leader_mut()
@@ -201,7 +203,7 @@ impl Partition {
 }
 
 impl Partition {
-    /// Starts a blank log behind the uploaded records. The new role begins the epoch there, with its high watermark.
+    /// Starts an empty log after the uploaded records. The new role begins its epoch and its high watermark there.
     fn restore(
         &self,
         state: &mut State,
@@ -234,12 +236,12 @@ impl Partition {
 }
 
 impl State {
-    /// The open log, while `lead` holds.
+    /// The open log, if `lead` is still current.
     fn led(&self, lead: &TierLead) -> Result<(&Serving, &Tiered), Error> {
         let fenced = || Error::new(ErrorKind::Fenced, "This broker no longer leads the partition.");
         let serving = match &self.phase {
             Phase::Serving(serving) => &**serving,
-            // The leadership outlasts the end of a move.
+            // Not fenced: the broker still leads after the move finishes.
             Phase::Opening => return Err(Error::new(ErrorKind::Local, "The log is being moved.")),
             Phase::Closed { .. } | Phase::Offline(_) | Phase::Deleted { .. } => {
                 return Err(fenced());
@@ -251,8 +253,8 @@ impl State {
     }
 }
 
-/// Whether the active segment exceeds the local limits. It gets `age_min_ms` in any case, so that tiny limits do not fill the
-/// manifest with tiny segments.
+/// Whether the active segment exceeds the local limits. It stays open for at least `age_min_ms`, so that tiny limits do
+/// not fill the manifest with tiny segments.
 fn is_roll_due(log: &Log, config: &TopicConfig, age_min_ms: u64, now: Now) -> bool {
     let Some(((_, bytes), since_ms)) = log.last_segment().zip(log.active_since_ms()) else {
         return false;

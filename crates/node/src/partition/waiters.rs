@@ -8,9 +8,9 @@ use headwater_types::{EndOffset, Ticket};
 
 /// The requests that wait for one partition.
 ///
-/// A producer waits for one end and is woken once. A reader stays on the list until it takes itself
-/// off; it is woken by the first move since it last looked, so that a busy partition does not pile
-/// up wakes for a reader that is slow to look.
+/// A producer waits for one end offset and is woken once. A reader stays on the list until it removes itself. It is
+/// woken only by the first move since it last registered, so that a busy partition does not pile up wakes for a slow
+/// reader.
 #[derive(Debug, Default)]
 pub(super) struct Waiters {
     /// Woken once, when a task has opened the log or read cold data, or the manifest has changed.
@@ -21,7 +21,7 @@ pub(super) struct Waiters {
     pub followers: Watches,
     /// Woken once, when the replicas may have deleted more records.
     deleters: Vec<Ticket>,
-    /// The work of the coordinator that is kept in this partition, if that waits for a commit.
+    /// The work to schedule for this partition's coordinator, if it waits for a commit.
     coordinator: Option<Due>,
     /// Whether a marker of a coordinator on this broker waits for its commit.
     has_marker: bool,
@@ -30,7 +30,7 @@ pub(super) struct Waiters {
 #[derive(Debug)]
 struct Reader {
     ticket: Ticket,
-    /// Whether it was woken and has not looked since.
+    /// Whether it was woken and has not registered again.
     woken: bool,
 }
 
@@ -43,29 +43,29 @@ impl Reader {
 }
 
 impl Waiters {
-    /// Wakes `ticket` once the log is open, or will not be.
+    /// Wakes `ticket` once the log is open, or has failed to open.
     pub fn add_opener(&mut self, ticket: Ticket) {
         if self.openers.last() != Some(&ticket) {
             self.openers.push(ticket);
         }
     }
 
-    /// The same for a request that may still be listed.
+    /// Like `add_opener`, for a request that may still be listed.
     pub fn keep_opener(&mut self, ticket: Ticket) {
         if !self.openers.contains(&ticket) {
             self.openers.push(ticket);
         }
     }
 
-    /// The manifest has come, changed or gone.
+    /// Wakes the affected requests after the manifest was loaded, changed or dropped.
     pub fn tier_changed(&mut self, out: &mut Outbox) {
         self.opened(out);
         self.readers.iter_mut().for_each(|reader| reader.wake(out));
         self.wake_deleters(out);
     }
 
-    /// The log is open, or will not be. Those who came first are woken first, so that what one
-    /// connection asked for stays in order.
+    /// Wakes the requests that wait for the log to open, also after a failure. They are woken in arrival order, so that
+    /// one connection's requests stay in order.
     pub fn opened(&mut self, out: &mut Outbox) {
         for ticket in self.openers.drain(..) {
             out.wake(ticket);
@@ -77,16 +77,15 @@ impl Waiters {
         self.producers.push((end, ticket));
     }
 
-    /// The same for a request that was woken and has to go on waiting. It may still be listed.
+    /// Like `add_producer`, for a request that was woken and must keep waiting. It may still be listed.
     pub fn keep_producer(&mut self, end: EndOffset, ticket: Ticket) {
         if !self.producers.contains(&(end, ticket)) {
             self.producers.push((end, ticket));
         }
     }
 
-    /// Wakes `ticket` at the next move of the high watermark, and again at the next move after it
-    /// has said so again. A request that names the partition several times is listed once.
-    /// Returns whether it was woken meanwhile, or was not listed.
+    /// Wakes `ticket` at the next move of the high watermark. Each further wake needs another call. A request that
+    /// names the partition several times is listed once. Returns whether it was woken meanwhile, or was not listed.
     pub fn add_reader(&mut self, ticket: Ticket) -> bool {
         match self.readers.iter_mut().rev().find(|reader| reader.ticket == ticket) {
             Some(reader) => std::mem::take(&mut reader.woken),
@@ -104,17 +103,17 @@ impl Waiters {
         }
     }
 
-    /// The least log start of the replicas may have moved.
+    /// Wakes the DeleteRecords requests, because the lowest log start of the replicas may have moved.
     pub fn wake_deleters(&mut self, out: &mut Outbox) {
         self.deleters.drain(..).for_each(|ticket| out.wake(ticket));
     }
 
-    /// Has the coordinator that is kept in this partition attended to at the next move, once.
+    /// Schedules the work of this partition's coordinator once, at the next move of the high watermark.
     pub fn watch(&mut self, due: Due) {
         self.coordinator = Some(due);
     }
 
-    /// Has the node's markers attended to at the next move, once.
+    /// Schedules the node's marker queue once, at the next move of the high watermark.
     pub fn watch_markers(&mut self) {
         self.has_marker = true;
     }
@@ -155,7 +154,7 @@ impl Waiters {
         });
     }
 
-    /// The log is back from the end of a move. Requests may have come meanwhile that found no log.
+    /// The log is back in service after a move. Requests that arrived meanwhile may have found no log.
     pub fn put_back(&mut self, before: EndOffset, after: EndOffset, out: &mut Outbox) {
         self.opened(out);
         if after > before {
@@ -166,15 +165,14 @@ impl Waiters {
         }
     }
 
-    /// Other replicas are in sync than before: producers look whether they still want to wait. They stay
-    /// listed.
+    /// Wakes producers after an ISR change, so that they can check whether to keep waiting. They stay listed.
     pub fn in_sync_changed(&self, out: &mut Outbox) {
         for (_, ticket) in &self.producers {
             out.wake(*ticket);
         }
     }
 
-    /// The partition is gone, led by another broker, or broken: everybody has to look again.
+    /// Wakes all requests, because the partition is gone, broken, or led by another broker.
     pub fn wake_all(&mut self, out: &mut Outbox) {
         self.opened(out);
         self.attend_to_coordinators(out);

@@ -1,4 +1,5 @@
-//! Has a task read cold data before a fetch or a search by timestamp does, so that neither the partition's lock nor a worker waits for the disk.
+//! Preloads cold data in a task before a fetch or a search by timestamp reads it, so that neither the partition's lock
+//! nor a worker waits for the disk.
 //!
 //! Data is cold if it was not read since the log was opened, or if it has left the page cache. A partition has one such task at a time.
 
@@ -16,13 +17,13 @@ const READ_AHEAD_BYTES: usize = 4 << 20;
 /// Chunks that one task checks at most. Tasks of other partitions wait meanwhile.
 const CHUNKS_MAX: usize = 64;
 
-/// Smaller reads do not look into the page cache, because the kernel's readahead serves them.
+/// Smaller reads do not probe the page cache, because the kernel's readahead serves them.
 const PROBED_BYTES_MIN: usize = 64 * 1024;
 
 /// The last read that has missed the page cache, by its offset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum CacheMiss {
-    /// A second look would mislead, because the first one makes the kernel read the page that it looks at.
+    /// A second probe would mislead, because the first one makes the kernel load the probed page.
     Pending(Offset),
     /// The read goes ahead now, even if memory is so short that the data is gone again.
     Loaded(Offset),
@@ -34,7 +35,7 @@ pub(super) enum Warming {
     #[default]
     Idle,
     Running,
-    /// The last task could not read. The next fetch reads itself, and reports the error.
+    /// The last task could not read. The next fetch reads directly, and reports the error.
     Failed,
 }
 
@@ -55,7 +56,7 @@ impl Partition {
         waits
     }
 
-    /// The same for a search by timestamp, which may need one task after the other.
+    /// Like `wait_for_warm`, for a search by timestamp, which may need several tasks in sequence.
     pub(crate) fn wait_for_warm_time(
         self: &Arc<Self>,
         timestamp_ms: i64,
@@ -69,7 +70,7 @@ impl Partition {
         cold.is_some_and(|from| self.wait_for_warm(from, 1, ticket, out))
     }
 
-    /// Whether a read has to wait for a task. If so, a task is under way afterwards.
+    /// Whether a read has to wait for a task. If so, this starts one unless one is running.
     pub(super) fn begin_warming(
         self: &Arc<Self>,
         state: &mut State,
@@ -113,7 +114,7 @@ impl Partition {
             state.cache_miss = Some(CacheMiss::Loaded(from));
         }
         state.warming = next;
-        // Otherwise the task that has the files wakes them.
+        // In `Opening`, the task that has the files wakes the waiting requests.
         if !matches!(state.phase, Phase::Opening) {
             state.waiters.opened(out);
         }
@@ -134,7 +135,7 @@ impl State {
             Some(CacheMiss::Loaded(offset)) if offset == from => return false,
             _ => {}
         }
-        // Readers must not replace each other's misses, or none might get on.
+        // Readers must not replace each other's cache misses, or none might make progress.
         let misses = bytes >= PROBED_BYTES_MIN
             && self.warming != Warming::Running
             && self.old_range(from, bytes).is_some_and(|range| range.is_uncached());

@@ -1,4 +1,4 @@
-//! The followers that wait for news of one partition: see [`crate::replica_session`].
+//! The followers that wait for updates of one partition: see [`crate::replica_session`].
 
 use crate::outbox::Outbox;
 use crate::replica_session::{ReplicaSession, Urgency};
@@ -10,7 +10,7 @@ use std::sync::{Arc, Weak};
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReplicaRead {
     pub partition: TopicPartition,
-    /// How far the follower holds the log.
+    /// The follower's position in the log.
     pub fetch: FollowerFetch,
     /// The high watermark that the follower knows.
     pub high_watermark: EndOffset,
@@ -18,11 +18,11 @@ pub(crate) struct ReplicaRead {
     pub refuses_cut: bool,
     /// How soon the follower has to learn of a newer high watermark. Consumers that read from the follower wait for that.
     pub commit_urgency: Urgency,
-    /// How much to read at most, in bytes.
+    /// The maximum number of bytes to read.
     pub bytes_max: usize,
 }
 
-/// One session that has named the partition.
+/// One fetch session that includes the partition.
 #[derive(Debug)]
 pub(super) struct Watch {
     pub session: Weak<ReplicaSession>,
@@ -47,12 +47,12 @@ impl Watch {
     }
 }
 
-/// All sessions that have named the partition.
+/// All fetch sessions that include the partition.
 #[derive(Debug, Default)]
 pub(super) struct Watches(Vec<Watch>);
 
 impl Watches {
-    /// Notes a session's position in place of its earlier one. `urgency` says whether there is news already.
+    /// Records a session's position, replacing its earlier one. `urgency` is set if there is already an update to send.
     pub fn add(
         &mut self,
         session: &Arc<ReplicaSession>,
@@ -75,7 +75,8 @@ impl Watches {
         self.0.iter().find(|watch| watch.is_of(session))
     }
 
-    /// An answer has taken the partition from a session's queue and not mentioned it. The next news queues it again.
+    /// Records that a response took the partition from a session's queue without including it. The next update queues
+    /// it again.
     pub fn dequeued(&mut self, session: &ReplicaSession) {
         self.0
             .iter_mut()
@@ -97,7 +98,7 @@ impl Watches {
         self.0.iter_mut().for_each(|watch| watch.notify(watch.read.commit_urgency, out));
     }
 
-    /// The partition has news for all followers.
+    /// Notifies all followers of an update.
     pub fn notify(&mut self, urgency: Urgency, out: &mut Outbox) {
         self.0.iter_mut().for_each(|watch| watch.notify(urgency, out));
     }

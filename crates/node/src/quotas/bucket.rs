@@ -14,10 +14,10 @@ const DELAY_MS_MAX: f64 = 300_000.0;
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Limit {
     per_ms: f64,
-    /// A rested client may use the quota of this time at once.
+    /// An idle client may use this many ms of quota in one burst.
     burst_ms: f64,
     sample_ms: f64,
-    /// The bucket holds at most the quota of this time beyond the burst.
+    /// The bucket holds at most this many ms of quota beyond the burst.
     excess_ms_max: f64,
     delay_ms_max: f64,
 }
@@ -29,7 +29,7 @@ impl Limit {
                 settings.controller_quota_window_num,
                 settings.controller_quota_window_size_seconds,
             ),
-            // Kafka's newest sample has only begun.
+            // One sample fewer, because in Kafka the newest sample has only just begun.
             _ => (settings.quota_window_num.saturating_sub(1), settings.quota_window_size_seconds),
         };
         let sample_ms = seconds as f64 * 1000.0;
@@ -55,7 +55,7 @@ impl Limit {
 pub struct QuotaUsage {
     /// In the quota's unit.
     pub rate: f64,
-    /// The mean over the requests.
+    /// The mean throttle time per request.
     pub delay_ms: f64,
 }
 
@@ -64,14 +64,14 @@ pub(super) struct Bucket {
     limit: Limit,
     level: f64,
     at_ms: u64,
-    /// These sums are for metrics. They fade with the time of a burst.
+    /// These sums are for metrics. They decay exponentially, with `burst_ms` as the time constant.
     recent_amount: f64,
     recent_delay_ms: f64,
     recent_requests: f64,
 }
 
 impl Bucket {
-    /// Lets time pass. Another worker may have told a later time already.
+    /// Drains the bucket up to `now_ms`. Another worker may already have passed a later time.
     pub fn drain(&mut self, now_ms: u64) {
         if now_ms <= self.at_ms {
             return;
@@ -84,7 +84,7 @@ impl Bucket {
         self.recent_requests *= kept;
     }
 
-    /// A lowered limit does not punish the use that the old one has allowed.
+    /// Sets the limit. Lowering it does not penalize usage that the old limit allowed.
     pub fn set_limit(&mut self, limit: Limit) {
         if limit.per_ms < self.limit.per_ms {
             self.level *= limit.per_ms / self.limit.per_ms;
@@ -107,7 +107,7 @@ impl Bucket {
         delay_ms as u64
     }
 
-    /// Adds the amount if the client is within its quota so far. Otherwise gives the delay.
+    /// Adds the amount if the client is within its quota so far. Otherwise returns the delay.
     pub fn try_add(&mut self, amount: f64) -> Result<(), u64> {
         match self.delay_ms() {
             0 => self.add(amount),

@@ -20,11 +20,11 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Meters of a broker. Beyond it, the new clients of each default quota share one meter.
+/// The maximum number of meters on a broker. Beyond it, the new clients of each default quota share one meter.
 const METERS_MAX: usize = 50_000;
-/// How often unused meters are removed at most.
+/// The minimum time between two sweeps of unused meters.
 const SWEEP_EVERY_MS: u64 = 10_000;
-/// Meters of one kind in the metrics.
+/// The maximum number of meters of one kind in the metrics.
 const LISTED_MAX: usize = 2_000;
 
 #[derive(Clone, Debug, Default)]
@@ -46,7 +46,7 @@ pub(crate) struct Meters {
 }
 
 impl Meters {
-    /// The meter of a client for a quota that is `set` for it, or for a default.
+    /// A client's meter. `set` is the entity for which the quota is configured, and may be a default.
     fn get(
         &mut self,
         key: QuotaKey,

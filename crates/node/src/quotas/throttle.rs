@@ -33,7 +33,7 @@ pub(crate) struct Throttle {
     mutations: Option<Meter>,
     /// The end of the delay for bytes and mutations, on the monotonic clock.
     until_ms: u64,
-    /// The same for request time. `None` if the newest request is exempt.
+    /// The end of the delay for request time. `None` if the newest request is exempt.
     time_until_ms: Option<u64>,
     /// The last fetch was delayed. The next one is served, or others with the same quota could starve this connection.
     has_fetch_waited: bool,
@@ -97,7 +97,7 @@ impl Throttle {
         self.until_ms.max(self.time_until_ms.unwrap_or(0)).saturating_sub(now.monotonic_ms)
     }
 
-    /// If there is a delay, gives a ticket that expires at its end. So a shell needs no further timer.
+    /// If there is a delay, returns a ticket that expires at its end, so that the shell needs no extra timer.
     pub fn mute(
         &self,
         id: ConnectionId,
@@ -124,7 +124,7 @@ impl Throttle {
     }
 }
 
-/// Waits in the place of a request while a connection is muted.
+/// A placeholder that is parked while a connection is muted.
 struct Muted;
 
 impl ParkedReply for Muted {
@@ -138,11 +138,11 @@ impl ParkedReply for Muted {
 /// How the broker treats a mutation above the quota.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Excess {
-    /// It refuses the mutation and delays the client.
+    /// Reject the mutation and throttle the client.
     Refuse,
-    /// It only delays the client, which is too old to know the error.
+    /// Only throttle the client, which is too old to know the error.
     Delay,
-    /// It only refuses the mutation, which the client has not asked for.
+    /// Only reject the mutation, because the client did not explicitly request it.
     Skip,
 }
 
@@ -154,7 +154,7 @@ impl Excess {
 }
 
 impl Call<'_> {
-    /// Takes this request out of `request_percentage`: it comes from a broker, or gets no answer.
+    /// Exempts this request from `request_percentage`, because it comes from a broker or gets no response.
     pub(crate) fn exempt_from_time_quota(&mut self) {
         if let Some(throttle) = &mut self.throttle {
             throttle.time_until_ms = None;
@@ -192,7 +192,7 @@ impl Call<'_> {
         else {
             return Ok(());
         };
-        // The controller refuses any other number, and says why.
+        // The controller rejects any other partition count with a specific error.
         if !(1..=PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {
             return Ok(());
         }

@@ -1,4 +1,4 @@
-//! Collects verdicts for the audit log. The first of its kind is reported at once. Its repeats allocate
+//! Collects authorization decisions for the audit log. The first of its kind is reported at once. Its repeats allocate
 //! nothing, and are reported together at the end of the minute.
 
 use headwater_security::acl::{Access, Decision, Operation, ResourceType};
@@ -10,15 +10,15 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 /// How long repeats are only counted, in ms.
 const PERIOD_MS: u64 = 60_000;
-/// Entries of a period that name their resource. Later ones do not, so a client that tries many names
-/// cannot hide the denials of others.
+/// How many entries per period include the resource name. Later ones do not, so a client that tries many names cannot
+/// hide the denials of others.
 const NAMED_MAX: usize = 1_000;
-/// All entries of a period. Further verdicts count only in the total.
+/// The maximum number of entries per period. Further decisions count only in the total.
 const ENTRIES_MAX: usize = 2 * NAMED_MAX;
-/// Characters of each text in an entry.
+/// The maximum number of characters of each text in an entry.
 const TEXT_CHARS_MAX: usize = 512;
 
-/// Equal verdicts on one access.
+/// Identical authorization decisions, merged into one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct AuditEntry {
@@ -34,7 +34,7 @@ pub struct AuditEntry {
     pub name: Option<String>,
     /// The deciding ACL or setting.
     pub reason: String,
-    /// The verdicts since the last report of this entry.
+    /// The number of decisions since the last report of this entry.
     pub count: u64,
 }
 
@@ -56,12 +56,12 @@ struct State {
 }
 
 impl Audit {
-    /// Sets whether verdicts are noted.
+    /// Sets whether decisions are recorded.
     pub fn enable(&self, is_enabled: bool) {
         self.is_enabled.store(is_enabled, Relaxed);
     }
 
-    /// The verdicts that were noted since the start.
+    /// The number of decisions recorded since startup.
     pub fn total(&self) -> u64 {
         self.state.lock().total
     }

@@ -1,8 +1,8 @@
-//! The rights of a request's sender: the cluster's ACLs, and the [`Authorizer`] of a program that embeds
-//! the broker. Both must allow an operation.
+//! The permissions of a request's sender: the cluster's ACLs, and the [`Authorizer`] of a program that embeds the
+//! broker. Both must allow an operation.
 //!
-//! No verdict is kept. Each one comes from the metadata of the moment, so a changed ACL also applies to
-//! open connections, to fetch sessions and to requests that are resumed.
+//! No decision is cached. Each one uses the current metadata, so a changed ACL also applies to open connections, fetch
+//! sessions and resumed requests.
 
 mod audit;
 
@@ -37,7 +37,7 @@ enum Audited {
 impl Rights {
     pub fn new(server: &ServerConfig, embedded: Arc<dyn Authorizer>) -> Self {
         let policy = Policy::from_settings(&|name| server.setting(name));
-        // Wrong settings refuse the start. If some get here all the same, they must not open the broker.
+        // Invalid settings prevent startup. If any get here anyway, fail closed.
         let policy = policy.unwrap_or(Some(Policy::default()));
         let denied = Audit::default();
         denied.enable(true);
@@ -83,7 +83,7 @@ impl Node {
     }
 }
 
-/// The rights at one position of the metadata log.
+/// Checks permissions at one position of the metadata log.
 pub(crate) struct Check<'a> {
     rights: &'a Rights,
     view: &'a View,
@@ -113,7 +113,7 @@ impl<'a> Check<'a> {
         self.conclude(access, policy.decide(self.acls(), access))
     }
 
-    /// Metadata from before the broker's start may lack an ACL that denies.
+    /// `None` until the metadata has caught up, because older metadata may lack a deny ACL.
     fn acls(&self) -> Option<&Acls> {
         self.view.has_caught_up.then(|| self.view.image.acls())
     }
@@ -147,13 +147,13 @@ impl Call<'_> {
         self.check(Audited::Both).allows(self.context, operation, resource)
     }
 
-    /// The same without the audit log: to filter a list, or where the handler asks again later.
+    /// Like `allows`, without the audit log. Use it to filter a list, or if the handler checks again later.
     pub(crate) fn would_allow(&self, operation: Operation, resource: Resource<'_>) -> bool {
         self.check(Audited::Neither).allows(self.context, operation, resource)
     }
 
-    /// Whether the sender has a right on the cluster that makes another right unnecessary. If it has
-    /// not, nothing is denied yet.
+    /// Whether the sender has a cluster permission that makes another permission unnecessary. A negative result is not
+    /// audited, because it denies nothing yet.
     pub(crate) fn has_cluster_right(&self, operation: Operation) -> bool {
         self.check(Audited::IfAllowed).allows(self.context, operation, Resource::Cluster)
     }
@@ -163,7 +163,7 @@ impl Call<'_> {
         self.check(Audited::Both).acls_allow(&access(self.context, operation, (kind, name)))
     }
 
-    /// The same without the audit log.
+    /// Like `allows_acl`, without the audit log.
     pub fn shows_acl(&self, operation: acl::Operation, kind: ResourceType, name: &str) -> bool {
         self.check(Audited::Neither).acls_allow(&access(self.context, operation, (kind, name)))
     }
@@ -185,8 +185,8 @@ impl Call<'_> {
                 || topics.any(|topic| embedded(Operation::Write, Resource::Topic(&topic.name))))
     }
 
-    /// The bit field of the sender's rights on a resource (KIP-430). It is empty for a cluster that the
-    /// sender may not describe.
+    /// The bit field of the sender's permissions on a resource (KIP-430). It is empty for a cluster that the sender may
+    /// not describe.
     pub(crate) fn authorized_operations(&self, resource: Resource<'_>) -> i32 {
         if resource == Resource::Cluster && !self.would_allow(Operation::Describe, resource) {
             return 0;

@@ -1,7 +1,8 @@
-//! The registry's answers, and the questions that are open.
+//! The cached results of schema registry lookups, and the pending lookups.
 //!
-//! A yes holds until the registry says no, so known ids pass while it is down. A no counts only for requests that came
-//! before the question went out, because a producer may register a schema right after another has misused its id.
+//! A positive result holds until the registry contradicts it, so known ids pass while it is down. A negative result
+//! applies only to requests that arrived before the lookup began, because a producer may register a schema right after
+//! another has misused its id.
 
 use super::Question;
 use crate::outbox::{Effect, Outbox};
@@ -11,23 +12,23 @@ use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
-/// A record with an id whose answer is this old passes, and makes the broker ask again. In ms.
+/// The age at which a positive result is refreshed on its next use, in ms. The record still passes.
 const REFRESH_MS: u64 = 60_000;
 
-/// After a failed lookup, requests with that id do not wait for the next one for so long. They would hold up the other
-/// topics of their connection. In ms.
+/// How long after a failed lookup requests with that id fail without waiting for another one, in ms. Waiting would hold
+/// up the other topics of their connection.
 const FAILURE_KEPT_MS: u64 = 10_000;
 
-/// Answers that are kept. Beyond that the oldest tenth is forgotten.
+/// The maximum number of cached results. Beyond that the oldest tenth is evicted.
 const ANSWERS_MAX: usize = 100_000;
 
-/// Questions that wait for the shell. A further one is asked when there is room.
+/// The maximum number of lookups that wait for the shell. Further ones are queued when there is room.
 const QUEUED_MAX: usize = 1_000;
 
-/// The same for one topic, so that a producer of random ids does not hold up the other topics.
+/// The queue limit for one topic, so that a producer of random ids does not hold up the other topics.
 const QUEUED_OF_TOPIC_MAX: usize = 32;
 
-/// The moment at which a request came, as the number of lookups before it.
+/// A request's logical arrival time: the number of lookups that began before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Since(u64);
 
@@ -42,10 +43,10 @@ pub(crate) enum Verdict {
     Open,
 }
 
-/// A question that the shell is asking. It goes back to [`KnownSchemas::answered`].
+/// A lookup that the shell is running. The shell passes it back to [`KnownSchemas::answered`].
 #[derive(Debug)]
 pub struct Lookup {
-    /// The question.
+    /// The schema and subjects to look up.
     pub question: Question,
     began: Since,
 }
@@ -58,7 +59,7 @@ struct Answer {
     at_ms: u64,
 }
 
-/// The schemas that this broker has asked about.
+/// The schemas that this broker has looked up.
 #[derive(Default)]
 pub struct KnownSchemas {
     has_registry: AtomicBool,
@@ -70,14 +71,14 @@ pub struct KnownSchemas {
 struct State {
     answers: BTreeMap<Question, Answer>,
     queued: VecDeque<Question>,
-    /// The questions that are queued or being asked.
+    /// The lookups that are queued or in flight.
     open: BTreeSet<Question>,
-    /// Each answer wakes all of these.
+    /// Each lookup result wakes all of these.
     waiters: Vec<Ticket>,
 }
 
 impl KnownSchemas {
-    /// The shell will answer questions.
+    /// Declares that the shell has a registry and will run lookups.
     pub fn use_registry(&self) {
         self.has_registry.store(true, Relaxed);
     }
@@ -90,7 +91,7 @@ impl KnownSchemas {
         Since(self.lookups.load(Relaxed))
     }
 
-    /// Judges an id, and has the registry asked if that is needed.
+    /// Checks an id against the cache, and queues a lookup if needed.
     pub(crate) fn judge(
         &self,
         question: &Question,
@@ -118,7 +119,8 @@ impl KnownSchemas {
         verdict
     }
 
-    /// The next answer wakes the request. It has to judge its ids after this call, or it may miss that answer.
+    /// Registers a request to be woken by the next result. It must check its ids after this call, or it may miss that
+    /// result.
     pub(crate) fn wait(&self, ticket: Ticket) {
         self.state.lock().waiters.push(ticket);
     }
@@ -127,13 +129,13 @@ impl KnownSchemas {
         self.state.lock().waiters.retain(|waiter| *waiter != ticket);
     }
 
-    /// The next question for the registry.
+    /// The next lookup to send to the registry.
     pub fn next_lookup(&self) -> Option<Lookup> {
         let question = self.state.lock().queued.pop_front()?;
         Some(Lookup { question, began: Since(self.lookups.fetch_add(1, Relaxed)) })
     }
 
-    /// The registry has answered. `None` if it could not.
+    /// Stores the result of a lookup. `is_registered` is `None` if the lookup failed.
     pub fn answered(
         &self,
         Lookup { question, began }: Lookup,

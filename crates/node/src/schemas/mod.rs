@@ -1,8 +1,9 @@
 //! Schema validation: a topic may accept only records that name a schema of its subjects.
 //!
-//! `api/produce_schemas.rs` reads the ids of a request before anything is appended, and asks [`KnownSchemas`]. If an id
-//! is unknown, the request waits, and the node schedules [`Due::SchemaLookups`](crate::Due). The shell then takes the
-//! questions, asks the registry, and brings the answers. The broker parses no schema and no payload.
+//! `api/produce_schemas.rs` reads the ids of a request before anything is appended, and checks them in
+//! [`KnownSchemas`]. If an id is unknown, the request waits, and the node schedules [`Due::SchemaLookups`](crate::Due).
+//! The shell then takes the lookups, queries the registry, and returns the results. The broker parses no schema and no
+//! payload.
 
 mod known;
 mod rejections;
@@ -32,7 +33,7 @@ impl SchemaValidation {
 }
 
 impl Node {
-    /// The registry's answers, and the questions for it.
+    /// The cached and pending schema registry lookups.
     #[doc(hidden)]
     pub fn known_schemas(&self) -> &KnownSchemas {
         &self.schemas.known
@@ -45,12 +46,12 @@ impl Node {
     }
 }
 
-/// The name of a schema in a record.
+/// The identifier of a schema in a record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SchemaId {
-    /// Behind the magic byte 0.
+    /// Follows the magic byte 0.
     Id(i32),
-    /// Behind the magic byte 1.
+    /// Follows the magic byte 1.
     Guid(Uuid),
 }
 
@@ -82,12 +83,12 @@ pub struct Subjects {
     pub topic: Arc<str>,
     /// `key` or `value`.
     pub part: &'static str,
-    /// How the producers name them.
+    /// The producers' subject name strategy.
     pub strategy: SubjectNameStrategy,
 }
 
 impl Subjects {
-    /// Those of the keys and of the values, if they are validated.
+    /// The subjects for the keys and for the values, if they are validated.
     pub(crate) fn of(topic: &Arc<str>, config: &TopicConfig) -> [Option<Self>; 2] {
         [
             (config.key_schema_validation, "key", config.key_subject_name_strategy),
@@ -115,7 +116,7 @@ impl fmt::Display for Subjects {
 pub struct Question {
     /// The schema that a record names.
     pub schema: SchemaId,
-    /// The subjects that count.
+    /// The acceptable subjects.
     pub subjects: Subjects,
 }
 

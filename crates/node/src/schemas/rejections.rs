@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// A topic's rejections of one reason get one log line in so many ms.
+/// The minimum time between two log lines for the same topic and reason, in ms.
 const LOG_EVERY_MS: u64 = 60_000;
 
 /// Why a batch was rejected.
@@ -26,7 +26,7 @@ pub struct Rejection {
     pub reason: RejectionReason,
     /// All records of the rejected batches.
     pub records: u64,
-    /// Those since the last log line.
+    /// The number of rejected records since the last log line.
     pub unlogged: u64,
     /// The producer of the last batch.
     pub client: String,
@@ -67,7 +67,7 @@ impl Rejections {
         self.0.lock().values().cloned().collect()
     }
 
-    /// Those that are due for a log line. With `u64::MAX` for the time, all are.
+    /// The rejections that are due for a log line. Pass `u64::MAX` as the time to get all unlogged ones.
     pub fn take_due(&self, now_ms: u64) -> Vec<Rejection> {
         let mut all = self.0.lock();
         let due = all.values_mut().filter(|one| one.unlogged > 0 && one.next_log_ms <= now_ms);

@@ -1,7 +1,7 @@
-//! A fetch's visits to one share partition: it reads the log, and acquires records.
+//! A fetch's work on one share partition: it reads the log, and acquires records.
 //!
-//! A fetch acquires only after a write that was taken after it arrived. That write's number is its mark. Otherwise a
-//! deposed leader could deliver a record whose acceptance the new leader has confirmed.
+//! A fetch acquires only after the success of a state write that began after the fetch arrived. That write's number is
+//! the fetch's *mark*. Otherwise a deposed leader could deliver a record whose acceptance the new leader has confirmed.
 
 use super::Env;
 use super::batches::{Place, ReadSize, is_aborted, walk};
@@ -14,9 +14,9 @@ use headwater_share::internal::{Acquired, LogBatch, Want};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Offset, Ticket};
 use std::sync::Arc;
 
-/// Reads in one visit. If they bring nothing to deliver, the fetch is woken again.
+/// The maximum number of reads in one attempt. If they yield nothing to deliver, the fetch is woken again.
 const READS_MAX: u32 = 16;
-/// Batches that one read gives to the core.
+/// The maximum number of batches that one read passes to the core.
 const BATCHES_MAX: usize = 16_384;
 
 /// The rest of a fetch that is still to be filled.
@@ -47,14 +47,15 @@ pub(crate) struct Delivery {
     end: EndOffset,
 }
 
-/// Why a visit has brought nothing.
+/// Why a fetch got no records from a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// The fetch is woken when there may be records.
     Waits,
-    /// A read or write of the state is under way. Its end wakes the fetch, so a late one waits too.
+    /// A state read or write is in flight. Its completion wakes the fetch, so even an expired fetch waits.
     Soon,
-    /// There are records, and the write of the mark is under way. Its end wakes the fetch.
+    /// There are records, but the state write that must precede acquiring is still in flight. Its completion wakes the
+    /// fetch.
     Unconfirmed,
     /// The log is not open.
     Unopened,
@@ -67,7 +68,7 @@ impl From<PartitionError> for Outcome {
     fn from(error: PartitionError) -> Self {
         match error {
             PartitionError::Opening => Self::Unopened,
-            // The metadata is on its way to the log or to the entry.
+            // The log or the entry has not applied the new metadata yet.
             PartitionError::FencedEpoch { .. } | PartitionError::UnknownEpoch { .. } => Self::Waits,
             error => Self::Failed(error.code_for_reader()),
         }
@@ -75,12 +76,12 @@ impl From<PartitionError> for Outcome {
 }
 
 impl Entry {
-    /// A fetch has come. Returns its mark, or 0 if it needs none.
+    /// Registers a new fetch. Returns its mark: the number of the state write that it must wait for, or 0 for none.
     pub fn arrive(self: &Arc<Self>, env: &mut Env<'_>, is_added: bool) -> u64 {
         let state = &mut *self.lock(env);
         state.used_ms = env.now.monotonic_ms;
         let Some(core) = state.core.as_mut().filter(|_| !state.is_dropped) else {
-            // The load ends with a write.
+            // No mark is needed, because loading ends with a write.
             if !state.is_dropped {
                 self.begin_load(state, env);
             }
@@ -98,8 +99,8 @@ impl Entry {
         mark
     }
 
-    /// Requests the write of a mark if there are records, so that the writes of several partitions run side by side.
-    /// Returns how many records there are at most.
+    /// Requests the state write `mark` if there are records, so that the writes of several partitions run concurrently.
+    /// Returns an upper bound on the number of records.
     pub fn prepare(self: &Arc<Self>, env: &mut Env<'_>, mark: u64) -> usize {
         self.change(env, |state, env| {
             let Ok(Some(next)) = self.next_offset(state, env) else { return 0 };
@@ -150,13 +151,13 @@ impl Entry {
             if !demand.is_response_empty || state.position().is_none_or(|(next, _)| next == from) {
                 return Err(Outcome::Waits);
             }
-            // All was skipped so far. The queue wakes a fetch that reads on.
+            // Every record so far was skipped. The queue wakes a fetch to continue reading.
             state.queue.wait(demand.ticket, None);
             Ok(delivery)
         })
     }
 
-    /// The fetch is answered, or uses another entry. The next one takes its place.
+    /// Removes a fetch that is answered or uses another entry. The next waiting fetch takes its place.
     pub fn leave(self: &Arc<Self>, env: &mut Env<'_>, ticket: Ticket) {
         let state = &mut *self.state.lock();
         state.used_ms = env.now.monotonic_ms;
@@ -166,7 +167,7 @@ impl Entry {
         }
     }
 
-    /// The same for a fetch whose connection has closed.
+    /// Like `leave`, for a fetch whose connection has closed.
     pub fn forget(&self, node: &Node, ticket: Ticket) {
         if self.state.lock().queue.remove(ticket) {
             node.shares.watch(&self.key);
@@ -217,7 +218,7 @@ impl Entry {
         mut from: Offset,
         delivery: &mut Delivery,
     ) -> Result<(), Outcome> {
-        // Reads that have brought nothing to deliver. Each doubles the size of the next one.
+        // The number of reads that yielded nothing to deliver. Each doubles the size of the next one.
         let mut misses = 0;
         for _ in 0..READS_MAX {
             let is_empty = demand.is_response_empty && delivery.ranges.is_empty();
@@ -233,7 +234,7 @@ impl Entry {
                 return Err(Outcome::Waits);
             }
             let had = delivery.ranges.len();
-            // The core has stopped on purpose if it leaves an offset before this end.
+            // If the core leaves an offset before this end unacquired, it has stopped on purpose.
             let mut offered_end = from.as_end();
             let mut is_unread = false;
             match self.read(state, env, from, bytes, is_empty)? {
@@ -264,7 +265,7 @@ impl Entry {
         Ok(())
     }
 
-    /// `None` if the log has begun to start behind `from`. The core knows that then.
+    /// `None` if the log start has moved past `from`. The core is then updated with the new start.
     fn read(
         &self,
         state: &mut State,
@@ -297,7 +298,7 @@ impl Entry {
     }
 }
 
-/// Has the write with this number taken, unless it has been.
+/// Requests the state write with this number, unless it has already begun.
 fn request_write(state: &mut State, number: u64) {
     if let Some(core) = state.core.as_mut().filter(|core| core.mark() <= number) {
         core.request_write();
@@ -322,7 +323,7 @@ fn confirm(
         request_write(state, number);
         Outcome::Unconfirmed
     } else if is_requested && demand.is_late {
-        // That write may find a reset, and with it records.
+        // That write may detect an offset reset, which may make records available.
         Outcome::Soon
     } else {
         return Err(Outcome::Waits);
@@ -346,7 +347,8 @@ fn take(
     let (mut size, mut offered) = (ReadSize::default(), 0_usize);
     let walked = walk(&read.records.slices, |header, place| {
         let (first, last) = (header.base_offset, header.last_offset());
-        // Clients expect markers, and acknowledge them as gaps. None is delivered twice, so none reaches the limit.
+        // Clients expect transaction markers, and acknowledge them as gaps. None is delivered twice, so none reaches
+        // the delivery limit.
         let is_skipped = header.records_count <= 0
             || match header.attributes.is_control() {
                 true => state.delivered_end.covers(first),
@@ -363,7 +365,7 @@ fn take(
         places.push(place);
         offered < want.max_records && batches.len() < BATCHES_MAX
     });
-    // The records in front of a problem are delivered.
+    // Records before an error are still delivered.
     let Some((last, core)) = batches.last().zip(state.core.as_mut()) else {
         return Err(walked.err().map_or(Outcome::Waits, Outcome::Failed));
     };

@@ -1,4 +1,4 @@
-//! Finds the batches in a read by their headers, and cuts them out without a copy.
+//! Finds the batches in a read by their headers, and slices them out without a copy.
 
 use bytes::{Buf, Bytes};
 use headwater_log::{AbortedTransaction, ReadSlice};
@@ -6,13 +6,13 @@ use headwater_protocol::records::{BatchHeader, HEADER_BYTES, MAGIC};
 use headwater_types::ErrorCode;
 use std::ops::Range;
 
-/// Behind a smaller batch a walk reads [`WINDOW_BYTES`] of a file, and else only the next header.
+/// After a batch below this size, `walk` reads [`WINDOW_BYTES`] of the file. Otherwise it reads only the next header.
 const SMALL_BATCH_BYTES: usize = 2 << 10;
 const WINDOW_BYTES: usize = 32 << 10;
 /// The size of a read while the size of the records is not known.
 const FIRST_READ_BYTES: usize = 256 << 10;
 
-/// Where batches are in a read.
+/// The byte range of one or more batches in a read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Place {
     slice: usize,
@@ -20,7 +20,7 @@ pub(super) struct Place {
 }
 
 impl Place {
-    /// Adds the place to a list, as a part of the last one if it follows that.
+    /// Adds the range to a list, and merges it with the last one if they are adjacent.
     pub fn add_to(&self, places: &mut Vec<Self>) {
         match places.last_mut() {
             Some(last) if last.slice == self.slice && last.bytes.end == self.bytes.start => {
@@ -43,7 +43,7 @@ impl Place {
     }
 }
 
-/// Shows each batch to `visit`, until that returns false.
+/// Calls `visit` for each batch, until it returns false.
 pub(super) fn walk(
     slices: &[ReadSlice],
     mut visit: impl FnMut(&BatchHeader, Place) -> bool,
@@ -94,7 +94,7 @@ pub(super) struct ReadSize {
 }
 
 impl ReadSize {
-    /// A read of this size is likely to hold this many records, wherever it begins in a batch.
+    /// The read size that is likely to hold `records` records, wherever in a batch the read begins.
     pub fn bytes_for(self, records: usize) -> usize {
         if self.records == 0 || self.batches == 0 {
             return FIRST_READ_BYTES;

@@ -1,7 +1,7 @@
 //! Writes the dead letters of one share partition (KIP-1191), one batch at a time.
 //!
-//! A record is archived only when its letter is committed. After any failure it is tried again, so a letter may come
-//! twice. The broker writes with its own permissions, so the topic must allow it.
+//! A record is archived only when its dead letter is committed. Any failure causes a retry, so a dead letter may be
+//! written twice. The broker writes with its own permissions, so the topic must opt in.
 
 use super::Env;
 use super::entry::{Entry, State};
@@ -24,29 +24,29 @@ use headwater_share::internal::SharePartition;
 use headwater_types::{ErrorCode, LeaderEpoch, Now, PartitionIndex};
 use std::sync::Arc;
 
-/// Letters in one batch.
+/// The maximum number of dead letters in one batch.
 const LETTERS_MAX: usize = 500;
 /// The pause after a problem.
 const RETRY_MS: u64 = 1_000;
 /// The pause after a [`Delay::Short`].
 const SHORT_RETRY_MS: u64 = 50;
-/// So many of those in a row are a problem.
+/// This many short retries in a row count as a problem.
 const SHORT_RETRIES_MAX: u32 = 200;
-/// How long one try may take.
+/// The timeout of one attempt.
 const ATTEMPT_MAX_MS: u64 = 30_000;
 /// How long another broker waits for its replicas.
 const PRODUCE_TIMEOUT_MS: i32 = 8_000;
 /// A problem that lasts gets one log line in this many ms.
 const NOTICE_EVERY_MS: u64 = 60_000;
-/// The setting by which a topic consents.
+/// The config by which a topic opts in to dead letters.
 const CONSENT: &str = "errors.deadletterqueue.group.enable";
 
 #[derive(Default)]
 pub(super) struct DeadLetters {
     stage: Stage,
-    /// Counts the tries, so that the late result of an earlier one is ignored.
+    /// Counts the attempts, so that the late result of an earlier one is ignored.
     attempt: u64,
-    /// The end of the pause, or the deadline of the try.
+    /// The end of the backoff, or the deadline of the attempt.
     until_ms: u64,
     problem: Option<String>,
     next_notice_ms: u64,
@@ -60,9 +60,9 @@ enum Stage {
     Idle,
     Building,
     Built(Result<Letters, Delay>),
-    /// To a partition that this broker leads.
+    /// The batch was appended to a partition that this broker leads.
     Appended(Arc<Partition>, Promise, Vec<Run>),
-    /// To another broker.
+    /// The batch was sent to another broker.
     Sent,
 }
 
@@ -89,7 +89,7 @@ impl DeadLetters {
     }
 }
 
-/// The partition that takes the letters.
+/// The partition that receives the dead letters.
 struct Target<'v> {
     topic: &'v TopicImage,
     partition: PartitionIndex,
@@ -97,7 +97,7 @@ struct Target<'v> {
 }
 
 impl Entry {
-    /// Goes on with the letters as far as it can.
+    /// Advances the writing of dead letters as far as possible.
     pub(super) fn write_letters(self: &Arc<Self>, state: &mut State, env: &mut Env<'_>) {
         if let Err(delay) =
             self.continue_letters(state, env).and_then(|()| self.begin_letters(state, env))
@@ -155,7 +155,7 @@ impl Entry {
             Stage::Building => env.node.shares.watch(&self.key),
             Stage::Appended(log, promise, runs) => {
                 env.node.shares.watch(&self.key);
-                // `is_kept` meets the same error.
+                // `is_kept` returns the same error.
                 let _ = log.watch_commits(LeaderEpoch::NONE, Due::Shares);
                 if log.is_kept(*promise)? {
                     archive(state, runs);
@@ -223,7 +223,7 @@ impl Entry {
         Ok(Stage::Sent)
     }
 
-    /// Checks the group's dead letter topic, and asks for it if it is missing.
+    /// Checks the group's dead letter topic, and requests its creation if it is missing.
     fn target<'v>(
         &self,
         state: &mut State,
@@ -304,7 +304,7 @@ impl Entry {
     }
 }
 
-/// The letters of these records are committed.
+/// Archives records whose dead letters are committed.
 fn archive(state: &mut State, runs: &[Run]) {
     let letters = &mut state.letters;
     (letters.stage, letters.until_ms, letters.problem) = (Stage::Idle, 0, None);

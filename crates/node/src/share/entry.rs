@@ -1,7 +1,7 @@
 //! One share partition on its leader: the core behind a lock, its writes and its timer.
 //!
-//! Each change goes through [`Entry::change`], which then does all that follows from it. One write is in flight at a time,
-//! and the acknowledgements that come meanwhile share the next one.
+//! Each change goes through [`Entry::change`], which then does the follow-up work. One write is in flight at a time,
+//! and the acknowledgements that arrive meanwhile share the next one.
 
 use super::batches::ReadSize;
 use super::dead_letters::DeadLetters;
@@ -49,7 +49,7 @@ pub(super) struct State {
     pub writes: Writes,
     pub letters: DeadLetters,
     pub queue: Queue,
-    /// The end of the records that the group may see, at the last look.
+    /// The end of the records that the group may see, as of the last check.
     pub end: EndOffset,
     /// No offset from here on was delivered.
     pub delivered_end: EndOffset,
@@ -62,12 +62,12 @@ pub(super) struct State {
     is_ahead_of_log: bool,
 }
 
-/// The numbers are those of the core's writes.
+/// The progress of the state writes, by the core's write numbers.
 #[derive(Default)]
 pub(super) struct Writes {
-    /// The one that the last new member has requested. It finds a reset or deleted state.
+    /// The write that the latest new member has requested. It detects a reset or deleted state.
     pub for_new_member: u64,
-    /// Whether the last one has failed.
+    /// Whether the last write has failed.
     pub is_failing: bool,
     last_failed: u64,
     retry_ms: Option<u64>,
@@ -151,7 +151,7 @@ impl Entry {
         Self { key, log: Arc::clone(log), epoch: image.leader_epoch, totals, state, is_behind }
     }
 
-    /// Applies acknowledgements, and gives the number of the write that their answer waits for.
+    /// Applies acknowledgements, and returns the number of the write that their response waits for.
     pub fn acknowledge(
         self: &Arc<Self>,
         env: &mut Env<'_>,
@@ -212,7 +212,7 @@ impl Entry {
 
     pub(super) fn tick(self: &Arc<Self>, env: &mut Env<'_>) {
         self.change(env, |state, env| {
-            // A fetch meets the same error, and reports it.
+            // A fetch gets the same error, and reports it.
             let _ = self.refresh(state, env);
             if env.now.monotonic_ms.saturating_sub(state.used_ms) >= IDLE_MAX_MS
                 && state.queue.head().is_none()
@@ -223,7 +223,7 @@ impl Entry {
         });
     }
 
-    /// Takes over a new image. Returns whether the entry needs [`Entry::attend`].
+    /// Applies a new image. Returns whether the entry needs [`Entry::attend`].
     ///
     /// It never waits for the lock, because a fetch holds that while it reads the disk.
     pub(super) fn follow(
@@ -241,7 +241,7 @@ impl Entry {
         self.take_image(&mut state, shares, led, config, out)
     }
 
-    /// Locks the state, and takes over an image that [`Entry::follow`] has left.
+    /// Locks the state, and applies an image that [`Entry::follow`] had to defer.
     pub(super) fn lock(&self, env: &mut Env<'_>) -> MutexGuard<'_, State> {
         let mut state = self.state.lock();
         if self.is_behind.swap(false, Ordering::AcqRel) {
@@ -286,7 +286,7 @@ impl Entry {
         has_work
     }
 
-    /// Runs `step` under the lock, and does all that follows from it.
+    /// Runs `step` under the lock. Then it wakes fetches, starts a write and sets the timer as needed.
     pub(super) fn change<T>(
         self: &Arc<Self>,
         env: &mut Env<'_>,
@@ -320,7 +320,7 @@ impl Entry {
         if position.is_none() || state.queue.offer(position, env.out) {
             return;
         }
-        // Before the look at the end, so that no append is missed.
+        // Register before checking the log end, so that no append is missed.
         self.log.wait_for_move(head);
         if self.refresh(state, env).is_ok() {
             let position = state.position();
@@ -328,7 +328,7 @@ impl Entry {
         }
     }
 
-    /// Looks at the ends of the log.
+    /// Refreshes the log's start and end offsets.
     pub(super) fn refresh(&self, state: &mut State, env: &Env<'_>) -> Result<(), PartitionError> {
         let ends = self.log.ends(self.epoch, env.now)?;
         state.note_ends(ends.log_start, ends.high_watermark, ends.last_stable);
@@ -414,7 +414,7 @@ impl Entry {
         env.node.shares.tally.lock().note(notice);
     }
 
-    /// Drops the entry. The fetches that wait open a new one if the partition is still led here.
+    /// Drops the entry. Waiting fetches open a new one if this broker still leads the partition.
     fn discard(&self, state: &mut State, shares: &Shares, out: &mut Outbox) {
         if !std::mem::replace(&mut state.is_dropped, true) {
             shares.entries.write().remove(&self.key);

@@ -56,7 +56,7 @@ pub struct ShareFigures {
     pub load_ms_max: u64,
     /// The records of all groups since the start.
     pub counts: Counts,
-    /// The same by group and topic, while the group uses the topic.
+    /// The counts by group and topic, while the group uses the topic.
     pub by_topic: BTreeMap<(Arc<str>, Arc<str>), Counts>,
     /// The loaded share partitions, each with its topic's name.
     pub partitions: Vec<(ShareKey, Arc<str>, ShareProgress)>,
@@ -120,7 +120,7 @@ pub(super) fn add(sum: &mut Counts, more: &Counts) {
 
 #[doc(hidden)]
 impl Node {
-    /// Has a problem of a share partition logged, unless its topic is gone.
+    /// Queues a log line about a share partition's problem, unless its topic is gone.
     pub(crate) fn note_share_problem(&self, key: &ShareKey, message: &'static str, detail: String) {
         if let Some(topic) = self.view().image.topic(key.partition.topic) {
             self.shares.tally.lock().note(ShareNotice::new(key, &topic.name, message, detail));
@@ -151,7 +151,7 @@ impl Node {
         }
     }
 
-    /// The notices since the last call, and the number of those that found no room.
+    /// The notices since the last call, and the number that were dropped because the queue was full.
     pub fn take_share_notices(&self) -> (Vec<ShareNotice>, u64) {
         let mut tally = self.shares.tally.lock();
         (std::mem::take(&mut tally.notices), std::mem::take(&mut tally.omitted))

@@ -13,7 +13,7 @@ use headwater_share::internal::{Cause, GivenUp};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, Now, Offset, Ticket, WorkerId};
 use std::iter::Peekable;
 
-/// The records of a batch that is larger when decompressed are not copied.
+/// Records are not copied from a batch whose decompressed size exceeds this.
 const DECOMPRESSED_BYTES_MAX: usize = 128 << 20;
 /// A download needs a ticket to wake. No request has this one.
 const NO_REQUEST: Ticket = Ticket { worker: WorkerId(0), place: u32::MAX, generation: 0 };
@@ -21,12 +21,12 @@ const NO_REQUEST: Ticket = Ticket { worker: WorkerId(0), place: u32::MAX, genera
 /// The first and the last offset of records.
 pub(super) type Run = (Offset, Offset);
 
-/// Why letters are not written yet.
+/// Why dead letters are not written yet.
 #[derive(Debug)]
 pub(super) enum Delay {
     /// A log is being opened, a record downloaded, or the like.
     Short,
-    /// The controller was asked for the topic.
+    /// The controller was asked to create the topic.
     Creation,
     Problem(String),
 }
@@ -40,7 +40,7 @@ impl From<PartitionError> for Delay {
     }
 }
 
-/// The letters that a task is to build.
+/// The dead letters that a task is to build.
 pub(super) struct Order {
     pub runs: Vec<GivenUp>,
     pub copies_record: bool,
@@ -50,11 +50,11 @@ pub(super) struct Order {
 
 pub(super) struct Letters {
     pub batch: ValidBatch,
-    /// The records that have their letter in the batch.
+    /// The records whose dead letters are in the batch.
     pub runs: Vec<Run>,
 }
 
-/// Builds the letters of the first records, as many as fit.
+/// Builds the dead letters of the first records, as many as fit.
 pub(super) fn build(entry: &Entry, order: &Order, out: &mut Outbox) -> Result<Letters, Delay> {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     let mut source = Source { entry, now: order.now, records: None, end: EndOffset(0) };

@@ -16,7 +16,7 @@ const NOTICE_AFTER_MS: u64 = 10_000;
 
 pub(super) struct Load {
     phase: Phase,
-    /// The end of the log when the first fetch came. Records that come during the read must not be passed.
+    /// The log end when the first fetch arrived. Records that are appended while the state is read must not be skipped.
     first_end: Option<EndOffset>,
     begun_ms: u64,
     has_failed: bool,
@@ -61,7 +61,7 @@ impl Entry {
         self.submit(env, StateOp::Read(self.epoch), Self::was_read);
     }
 
-    /// Goes on with the load. Until it has ended, the error says what the fetch does.
+    /// Continues the load. Until it is done, the error tells the fetch how to proceed.
     pub(super) fn load(
         self: &Arc<Self>,
         state: &mut State,
@@ -116,11 +116,11 @@ impl Entry {
         state.load.phase = Phase::Done;
         let took_ms = env.now.monotonic_ms.saturating_sub(state.load.begun_ms);
         env.node.shares.tally.lock().note_load(took_ms);
-        // A fetch meets the same error, and reports it.
+        // A fetch gets the same error, and reports it.
         let _ = self.refresh(state, env);
     }
 
-    /// `None` if the fetch is woken when the log can tell more.
+    /// Chooses the start offset. `None` if the log cannot provide it yet; the fetch is woken when it may.
     fn choose_start(
         &self,
         state: &State,

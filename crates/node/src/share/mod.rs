@@ -1,9 +1,9 @@
 //! The leader's side of share groups (KIP-932): sessions, record locks and dead letters.
 //!
 //! [`Shares`] has an [`Entry`] for each share partition in use. An entry applies an acknowledgement in memory at once,
-//! and only the answer waits for the write. So other members get records during the sync.
+//! and only the response waits for the write. So other members get records during the sync.
 //!
-//! Start at `entry.rs`, then read `acquiring.rs`. No lock of [`Shares`] is held while an entry is locked anew.
+//! Start at `entry.rs`, then read `acquiring.rs`. An entry's lock is never acquired while a lock of [`Shares`] is held.
 
 mod acquiring;
 mod batches;
@@ -42,7 +42,7 @@ use std::sync::Arc;
 /// Share partitions that one broker serves at a time.
 const SHARE_PARTITIONS_MAX: usize = 100_000;
 
-/// The surroundings of a step.
+/// The context in which a step runs.
 pub(crate) struct Env<'a> {
     node: &'a Node,
     now: Now,
@@ -68,7 +68,7 @@ pub(crate) struct Shares {
 #[derive(Default)]
 struct Agenda {
     timers: BTreeSet<(u64, ShareKey)>,
-    /// Entries that the next call visits, whenever it comes.
+    /// Entries that the next `attend` visits, regardless of their timers.
     watched: BTreeSet<ShareKey>,
     /// Group and member of the sessions whose connection has closed.
     closed: Vec<(Arc<str>, Arc<str>)>,
@@ -102,7 +102,7 @@ impl Shares {
         }
     }
 
-    /// Takes over the leadership and the settings of a new image.
+    /// Applies the leadership and the settings of a new image.
     pub fn follow(&self, me: BrokerId, view: &View, out: &mut Outbox) {
         let mut has_work = false;
         for of_group in self.all().chunk_by(|one, next| one.key.group == next.key.group) {
@@ -125,7 +125,7 @@ impl Shares {
         !agenda.closed.is_empty() || !agenda.watched.is_empty()
     }
 
-    /// How a group stands in a partition that is led here. Without an entry only the end is known.
+    /// A group's progress in a partition that this broker leads. Without an entry only the end offset is known.
     pub fn progress(
         &self,
         node: &Node,
@@ -187,7 +187,7 @@ impl Shares {
         if let Some(entry) = entries.get(&key) {
             return Ok(Arc::clone(entry));
         }
-        // Under the lock, so that `follow` finds the entry if a newer image comes.
+        // Read the view under the lock, so that `follow` finds the entry if a newer image arrives.
         let view = env.node.view();
         let (log, image) =
             led(env.node.me(), &view, key.partition).ok_or(ErrorCode::NotLeaderOrFollower)?;
@@ -210,7 +210,7 @@ impl Shares {
         self.entries.read().values().cloned().collect()
     }
 
-    /// Has the next [`Due::Shares`] visit an entry.
+    /// Makes the next [`Due::Shares`] visit an entry.
     fn watch(&self, key: &ShareKey) {
         self.agenda.lock().watched.insert(key.clone());
     }
@@ -231,7 +231,7 @@ type Led<'v> = (&'v Arc<Partition>, &'v PartitionImage);
 
 fn led(me: BrokerId, view: &View, id: TopicPartition) -> Option<Led<'_>> {
     let image = view.image.topic(id.topic)?.partition(id.partition)?;
-    // Old metadata may name this broker as a leader that it no longer is.
+    // Stale metadata may still name this broker as the leader.
     let is_led = image.leader == Some(me) && view.has_caught_up && has_share_groups(&view.image);
     Some((view.partitions.get(&id).filter(|_| is_led)?, image))
 }

@@ -14,7 +14,7 @@ pub(super) struct Queue(VecDeque<Waiter>);
 
 struct Waiter {
     ticket: Ticket,
-    /// The position at which it has acquired nothing.
+    /// The position at which it last failed to acquire records.
     declined: Option<Position>,
     is_woken: bool,
 }

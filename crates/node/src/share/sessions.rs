@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// One session. It ends before its locks are released, so a fetch that checks it under an entry's lock leaves none.
+/// One session. It ends before its record locks are released, so a fetch that checks it under an entry's lock leaks no
+/// record locks.
 #[derive(Clone, Default)]
 pub(crate) struct Session {
     has_ended: Arc<AtomicBool>,

@@ -19,7 +19,8 @@ pub(crate) fn ask_states<T: 'static>(
     ask(call, ops, false, then)
 }
 
-/// The same for the request of another broker: one try, and NOT_COORDINATOR for a state that is kept elsewhere.
+/// Like `ask_states`, for another broker's request: there are no retries, and a state that another broker coordinates
+/// gets NOT_COORDINATOR.
 pub(crate) fn ask_hosted_states<T: 'static>(
     call: &mut Call<'_>,
     ops: Vec<(ShareKey, StateOp)>,
@@ -40,7 +41,7 @@ fn ask<T: 'static>(
         let done: StateDone = Box::new(move |_, result, _, out| results.put(place, result, out));
         call.node.persister.add(Open::new(key, op, done, is_from_peer), call.out);
     }
-    // The persister keeps the deadlines.
+    // The persister enforces the deadlines.
     results.wait(call, None, then)
 }
 
@@ -65,7 +66,7 @@ impl<R: Send + 'static> Results<R> {
         Some(Arc::new(Self { ticket: call.ticket()?, inner }))
     }
 
-    /// To be called once for each place. The last call wakes the request.
+    /// Call this once for each index. The last call wakes the request.
     pub fn put(&self, place: usize, result: Result<R, ErrorCode>, out: &mut Outbox) {
         let mut inner = self.inner.lock();
         let Some(slot) = inner.results.get_mut(place) else { return };
@@ -83,7 +84,7 @@ impl<R: Send + 'static> Results<R> {
         (!inner.is_parked).then(|| std::mem::take(&mut inner.results))
     }
 
-    /// Calls `then` when all are there. At the deadline the missing ones are REQUEST_TIMED_OUT.
+    /// Calls `then` when all results have arrived. At the deadline the missing ones are REQUEST_TIMED_OUT.
     pub fn wait<T: 'static>(
         self: Arc<Self>,
         call: &mut Call<'_>,

@@ -1,6 +1,7 @@
 //! Asks the leaders of partitions about the progress of share groups, and answers as such a leader.
 //!
-//! Between brokers that is a DescribeShareGroupOffsets with a tagged field. Its answer keeps the order of the request.
+//! Between brokers that is a DescribeShareGroupOffsets with a tagged field. Its response keeps the order of the
+//! request.
 
 use super::PeerDone;
 use super::gather::Results;
@@ -29,7 +30,7 @@ use std::sync::Arc;
 /// How long a request waits for the leaders, in ms.
 const WAIT_MAX_MS: i64 = 5_000;
 
-/// How much of that a leader waits for logs to open.
+/// How much of `WAIT_MAX_MS` a leader may spend waiting for logs to open.
 const OPEN_WAIT_MAX_MS: i64 = 2_000;
 
 /// Partitions in one request to a leader.
@@ -68,7 +69,7 @@ fn once_open<T: 'static>(
     wait_for(call, pending, OPEN_WAIT_MAX_MS, then)
 }
 
-/// Calls `take` once with the place of each key, now or later. No lock may be held.
+/// Calls `take` once with the index of each key, now or later. The caller must hold no lock.
 pub(super) fn ask(
     node: &Node,
     keys: &[ShareKey],

@@ -1,10 +1,10 @@
 //! This broker as a share coordinator, and as a client of share coordinators.
 //!
-//! [`crate::coordinators`] hosts the states of each partition of `__share_group_state` that is led here. Leaders of
-//! partitions and coordinators of groups reach any state through the [`Persister`], here or on another broker. The other
-//! requests of share groups between brokers go through [`SharePeers`].
+//! [`crate::coordinators`] hosts the states of each `__share_group_state` partition that this broker leads. Partition
+//! leaders and group coordinators reach any state, local or remote, through the [`Persister`]. The other inter-broker
+//! requests of share groups go through [`SharePeers`].
 //!
-//! Both only queue what they are given, and work at [`Due::SharePersister`]. So their callers may hold any lock.
+//! Both only queue their requests, and do the work at [`Due::SharePersister`]. So their callers may hold any lock.
 
 mod gather;
 mod leaders;
@@ -35,14 +35,14 @@ use headwater_share::internal::{ShareStates, StateEvent, StateNews, StateResult,
 use headwater_types::{ErrorCode, Now, TopicId, TopicPartition};
 use std::sync::Arc;
 
-/// Takes the result of a [`Persister::submit`].
+/// The callback for the result of a [`Persister::submit`].
 pub(crate) type StateDone = Box<dyn FnOnce(&Node, StateResult, Now, &mut Outbox) + Send>;
 
-/// Takes the answer to a [`SharePeers::send`].
+/// The callback for the response to a [`SharePeers::send`].
 pub(crate) type PeerDone =
     Box<dyn FnOnce(&Node, Result<ShareResponse, String>, Now, &mut Outbox) + Send>;
 
-/// Bytes of the largest answer of another broker. A state has at most 1 MiB.
+/// The maximum size of another broker's response. A state has at most 1 MiB.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
 impl Kind for ShareStates {
@@ -87,7 +87,7 @@ impl StateWorld for View {
 }
 
 impl Node {
-    /// The metadata has changed.
+    /// Applies a metadata change to the share coordinator and the persister.
     pub(crate) fn follow_share_states(&self, view: &View, delta: &Delta, out: &mut Outbox) {
         if Coordinator::<ShareStates>::is_concerned(delta) {
             self.share_states.follow(self.me(), view, delta, out);
@@ -101,12 +101,12 @@ impl Node {
     }
 }
 
-/// Has the queues worked on at once.
+/// Schedules the queues to be processed at once.
 fn attend_now(out: &mut Outbox) {
     out.push(Effect::schedule(Due::SharePersister, None));
 }
 
-/// The earliest time for which a queue has scheduled its work. A later deadline costs no timer of the shell.
+/// The earliest time for which a queue has scheduled its work. A later deadline needs no extra timer in the shell.
 #[derive(Default)]
 struct Timer(Option<u64>);
 

@@ -12,12 +12,12 @@ use headwater_types::{BrokerId, ErrorCode, Now};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
 
-/// The lanes below this number are the persister's.
+/// The lanes (connections to a broker) below this number belong to the persister.
 pub(super) const STATE_LANES: u8 = 8;
 const PROGRESS_LANE: u8 = STATE_LANES;
 const PRODUCE_LANE: u8 = STATE_LANES + 1;
 
-/// How long a request may take with its time in the queue, in ms.
+/// A request's timeout, including its time in the queue, in ms.
 const TIMEOUT_MS: u64 = 10_000;
 
 /// Requests that may wait in one lane.
@@ -45,7 +45,7 @@ pub enum ShareRequest {
     Produce(produce::ProduceRequest),
 }
 
-/// The answer to a [`ShareRequest`] of the same name.
+/// The response to the [`ShareRequest`] of the same name.
 #[derive(Debug)]
 #[allow(missing_docs, reason = "each variant answers the request of its name")]
 pub enum ShareResponse {
@@ -69,30 +69,30 @@ impl ShareResponse {
     }
 }
 
-/// A request for another broker. [`Node::share_answered`] takes its answer.
+/// A request for another broker. Pass its response to [`Node::share_answered`].
 #[derive(Debug)]
 pub struct ShareAsk {
     /// The other broker.
     pub broker: BrokerId,
     /// Each lane is one connection. It gets no further request until this one is answered.
     pub lane: u8,
-    /// Names the request when the answer comes.
+    /// Matches the response to this request.
     pub number: u64,
-    /// How long the answer may take, in ms.
+    /// The timeout for the response, in ms.
     pub timeout_ms: u64,
-    /// Bytes of the largest answer to take.
+    /// The maximum size of the response, in bytes.
     pub answer_bytes_max: usize,
     /// The shell sends it in the newest version that both brokers know.
     pub request: ShareRequest,
 }
 
-/// The requests that are not the persister's.
+/// Sends the inter-broker requests of share groups that do not go through the persister.
 #[derive(Default)]
 pub(crate) struct SharePeers(Mutex<Inner>);
 
 #[derive(Default)]
 struct Inner {
-    /// They have no deadline yet.
+    /// New requests that have no deadline yet.
     fresh: Vec<(BrokerId, ShareRequest, PeerDone)>,
     lanes: BTreeMap<(BrokerId, u8), Lane>,
     timer: Timer,
@@ -100,9 +100,9 @@ struct Inner {
 
 #[derive(Default)]
 struct Lane {
-    /// With their deadlines, which ascend.
+    /// The waiting requests, in order of their deadlines.
     queued: VecDeque<(u64, ShareRequest, PeerDone)>,
-    /// Whether the shell owes an answer.
+    /// Whether the shell has yet to return a response.
     is_busy: bool,
     /// Deadline and callback of the request in flight, until that deadline.
     sent: Option<(u64, PeerDone)>,
@@ -110,14 +110,14 @@ struct Lane {
 }
 
 impl SharePeers {
-    /// Gives a request one try of at most 10 s. It only queues, so any lock may be held. `done` is called exactly once,
-    /// later, with no lock held.
+    /// Sends a request once, with a timeout of 10 s. It only queues, so any lock may be held. `done` is called exactly
+    /// once, later, with no lock held.
     pub fn send(&self, broker: BrokerId, request: ShareRequest, out: &mut Outbox, done: PeerDone) {
         self.0.lock().fresh.push((broker, request, done));
         attend_now(out);
     }
 
-    /// Keeps the deadlines, and sends the next request of each free lane.
+    /// Fails expired requests, and sends the next request of each free lane.
     pub fn attend(&self, node: &Node, now: Now, out: &mut Outbox) {
         let failed = self.0.lock().advance(now, out);
         for (done, problem) in failed {
@@ -125,7 +125,7 @@ impl SharePeers {
         }
     }
 
-    /// Frees the lane of a request, and gives its callback unless it is too late.
+    /// Frees the lane of a request, and returns its callback unless it has timed out.
     fn take_sent(&self, ask: &ShareAsk) -> Option<PeerDone> {
         let mut inner = self.0.lock();
         let lane = inner.lanes.get_mut(&(ask.broker, ask.lane));
@@ -179,7 +179,7 @@ impl Inner {
 }
 
 impl Node {
-    /// Another broker has answered a [`ShareAsk`], or cannot be reached for the reason given. May write to disk.
+    /// Handles the response to a [`ShareAsk`], or the reason why the other broker is unreachable. May write to disk.
     #[doc(hidden)]
     pub fn share_answered(
         &self,

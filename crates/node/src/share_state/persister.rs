@@ -14,7 +14,7 @@ use headwater_types::{BrokerId, ErrorCode, Now, PartitionIndex, Ticket, WorkerId
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// How often the controller is asked for the topic at most, in ms.
+/// The minimum time between two requests to create the topic, in ms.
 const CREATE_EVERY_MS: u64 = 1_000;
 
 const NOT_AVAILABLE: StateResult = Err(ErrorCode::CoordinatorNotAvailable);
@@ -27,13 +27,13 @@ pub(crate) struct Persister(Mutex<Inner>);
 struct Inner {
     queue: Queue,
     timer: Timer,
-    /// When the topic may be asked for again.
+    /// When the topic's creation may be requested again.
     create_from_ms: u64,
     writes: Timed,
     failed_writes: u64,
 }
 
-/// The place of a key's coordinator.
+/// Where a key's coordinator runs.
 enum Route {
     Here(Arc<Hosted<ShareStates>>),
     There(BrokerId),
@@ -44,7 +44,7 @@ enum Route {
 struct Round<'a> {
     node: &'a Node,
     view: Arc<View>,
-    /// Another broker may coordinate by now.
+    /// Whether this broker's metadata is stuck, so that another broker may be the coordinator by now.
     is_left_behind: bool,
     now: Now,
     /// The callbacks to run when no lock is held.
@@ -54,8 +54,9 @@ struct Round<'a> {
 impl Persister {
     /// Only queues, so any lock may be held. `done` is called exactly once, later, with no lock held.
     ///
-    /// The persister creates the topic, finds the coordinator, and retries for `share.coordinator.write.timeout.ms`. Then,
-    /// as for any trouble on the way, the result is COORDINATOR_NOT_AVAILABLE. The operation may still take effect.
+    /// The persister creates the topic, finds the coordinator, and retries for `share.coordinator.write.timeout.ms`.
+    /// After that, or after an unexpected error, the result is COORDINATOR_NOT_AVAILABLE. The operation may still take
+    /// effect.
     pub fn submit(&self, key: ShareKey, op: StateOp, out: &mut Outbox, done: StateDone) {
         self.add(Open::new(key, op, done, false), out);
     }
@@ -66,7 +67,7 @@ impl Persister {
         }
     }
 
-    /// The topic or one of its leaders is new, so nothing needs to wait for its retry.
+    /// Retries waiting operations at once, because the topic was created or one of its leaders has changed.
     pub(super) fn coordinators_changed(&self, out: &mut Outbox) {
         let queue = &mut self.0.lock().queue;
         if !queue.is_empty() {
@@ -81,7 +82,7 @@ impl Persister {
         (inner.writes, inner.failed_writes)
     }
 
-    /// Takes the answers of this broker's machines, keeps the deadlines, and sends what is ready.
+    /// Collects the local coordinators' responses, fails expired operations, and sends the ready ones.
     pub fn attend(&self, node: &Node, now: Now, out: &mut Outbox) {
         self.work(Round::new(node, now), out);
     }
@@ -179,11 +180,11 @@ impl Inner {
         }
     }
 
-    /// One try of an operation has a result.
+    /// Handles the result of one attempt: retries the operation or completes it.
     fn settle(&mut self, id: u64, mut result: StateResult, round: &mut Round<'_>) {
         let Some(open) = self.queue.get(id) else { return };
         if let (StateOp::Read(epoch), Ok(Some(state))) = (&open.op, &mut result) {
-            // ReadShareGroupState does not repeat it.
+            // The ReadShareGroupState response does not include the leader epoch.
             state.leader_epoch = state.leader_epoch.max(*epoch);
         }
         if let Some(error) = result.as_ref().err().copied().filter(|_| !open.is_from_peer) {
@@ -191,10 +192,12 @@ impl Inner {
                 ErrorCode::FencedLeaderEpoch
                 | ErrorCode::FencedStateEpoch
                 | ErrorCode::InvalidRequest => {}
-                // Otherwise the coordinator's metadata lags.
+                // Final only if this broker does not know the partition either. Otherwise the coordinator's metadata
+                // lags.
                 ErrorCode::UnknownTopicOrPartition
                     if !round.view.has_partition(open.key.partition) => {}
-                // An operator learns the cause at once. Other operations wait, because a new leader may read the log.
+                // A summary fails at once, so that an operator sees the cause. Other operations retry, because a new
+                // leader may be able to read the log.
                 ErrorCode::CorruptMessage if matches!(open.op, StateOp::Summary) => {}
                 ErrorCode::UnknownTopicOrPartition
                 | ErrorCode::CorruptMessage
@@ -243,7 +246,7 @@ impl<'a> Round<'a> {
     }
 }
 
-/// A machine knows its askers by tickets. This one names an operation, and no worker.
+/// A state machine identifies its callers by ticket. This ticket encodes an operation id, and belongs to no worker.
 fn ticket_of(id: u64) -> Ticket {
     Ticket { worker: WorkerId(u16::MAX), place: id as u32, generation: (id >> 32) as u32 }
 }

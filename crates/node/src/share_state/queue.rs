@@ -1,4 +1,4 @@
-//! The operations that the persister has not ended yet, with their retries, deadlines and lanes.
+//! The persister's pending operations, with their retries, deadlines and lanes.
 
 use super::StateDone;
 use super::peers::ShareRequest;
@@ -8,7 +8,7 @@ use headwater_types::{BrokerId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::discriminant;
 
-/// Operations that may be open.
+/// The maximum number of pending operations.
 const OPEN_MAX: usize = 200_000;
 
 /// The pause before the first retry, in ms. Each further one is twice as long.
@@ -27,14 +27,14 @@ const CONSIDERED_MAX: usize = 2_000;
 /// A connection to another broker.
 pub(super) type LaneId = (BrokerId, u8);
 
-/// An operation on its way.
+/// A pending operation.
 pub(super) struct Open {
     pub key: ShareKey,
     pub op: StateOp,
     pub done: StateDone,
-    /// Another broker has sent it. It gets one try, and only here.
+    /// Whether another broker sent it. Then it is neither retried nor forwarded.
     pub is_from_peer: bool,
-    /// When it was first looked at.
+    /// When its first attempt began.
     pub since_ms: Option<u64>,
     backoff_ms: u64,
 }
@@ -45,17 +45,17 @@ impl Open {
     }
 }
 
-/// Each open operation is ready, paused, in a lane, or at a machine of this broker. Those places may still name
-/// operations that have ended.
+/// Each pending operation is ready, paused, in a lane, or at a local coordinator. Those lists may still hold the ids of
+/// finished operations.
 #[derive(Default)]
 pub(super) struct Queue {
-    /// By a number that ascends, so the first one has the earliest deadline.
+    /// By ascending id, so the first one has the earliest deadline.
     open: BTreeMap<u64, Open>,
     next_id: u64,
     ready: Vec<u64>,
-    /// With the end of the pause.
+    /// Pairs of retry time and operation id.
     paused: BTreeSet<(u64, u64)>,
-    /// They found the queue full.
+    /// Operations that found the queue full.
     rejected: Vec<Open>,
     lanes: BTreeMap<LaneId, Lane>,
 }
@@ -65,7 +65,7 @@ struct Lane {
     queued: VecDeque<u64>,
     /// The operations of the request in flight.
     sent: BTreeMap<TopicPartition, u64>,
-    /// Of that request.
+    /// The number of the request in flight.
     number: u64,
 }
 
@@ -94,7 +94,7 @@ impl Queue {
         self.open.remove(&id)
     }
 
-    /// Has an operation tried again after a while.
+    /// Schedules an operation's retry after a backoff.
     pub fn pause(&mut self, id: u64, now_ms: u64) {
         if let Some(open) = self.open.get_mut(&id) {
             self.paused.insert((now_ms.saturating_add(open.backoff_ms), id));
@@ -102,7 +102,7 @@ impl Queue {
         }
     }
 
-    /// All operations that are not in flight are to look for their coordinator again.
+    /// Makes all operations that are not in flight look up their coordinator again.
     pub fn reroute(&mut self) {
         self.ready.extend(std::mem::take(&mut self.paused).into_iter().map(|(_, id)| id));
         self.ready.extend(self.lanes.values_mut().flat_map(|lane| lane.queued.drain(..)));
@@ -164,7 +164,7 @@ impl Queue {
         requests.collect()
     }
 
-    /// A request has ended. Gives its operations.
+    /// Takes the operations of a completed request.
     pub fn take_sent(&mut self, lane: LaneId, number: u64) -> BTreeMap<TopicPartition, u64> {
         let lane = self.lanes.get_mut(&lane).filter(|lane| lane.number == number);
         lane.map(|lane| std::mem::take(&mut lane.sent)).unwrap_or_default()
@@ -172,7 +172,8 @@ impl Queue {
 }
 
 impl Lane {
-    /// Joins the first operation with later ones of its group and kind. None passes an earlier one of its partition.
+    /// Batches the first operation with later ones of its group and kind. None overtakes an earlier one of its
+    /// partition.
     fn join(&mut self, all: &BTreeMap<u64, Open>) -> Option<ShareRequest> {
         let first = self.queued.iter().find_map(|id| all.get(id))?;
         let (mut joined, mut left, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());

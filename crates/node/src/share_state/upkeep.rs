@@ -16,7 +16,7 @@ const MEASURE_EVERY_MS: u64 = 15_000;
 /// Share partitions whose lag is measured.
 const MEASURED_MAX: usize = 20_000;
 
-/// Figures of the state of share groups on one broker.
+/// One broker's metrics for the state of share groups.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct ShareStateFigures {
@@ -24,7 +24,7 @@ pub struct ShareStateFigures {
     pub lags: Vec<ShareLag>,
     /// The writes of the share partitions that it leads.
     pub writes: Timed,
-    /// Those that have failed.
+    /// The writes that have failed.
     pub failed_writes: u64,
 }
 
@@ -36,7 +36,7 @@ pub struct ShareLag {
     pub group: Arc<str>,
     /// The topic's name.
     pub topic: Arc<str>,
-    /// The partition in it.
+    /// The partition index.
     pub partition: i32,
     /// All records before it are done.
     pub start: i64,
@@ -55,7 +55,7 @@ pub(crate) struct StateUpkeep {
     lags: Arc<Mutex<Lags>>,
 }
 
-/// When each work is due next. `None` before the first tick.
+/// When each periodic task is due next. `None` before the first tick.
 #[derive(Default)]
 struct Times {
     checkpoint_ms: Option<u64>,
@@ -126,7 +126,7 @@ impl StateUpkeep {
 }
 
 impl Node {
-    /// How the state of share groups stands on this broker.
+    /// This broker's metrics for the state of share groups.
     #[doc(hidden)]
     pub fn share_state_figures(&self) -> ShareStateFigures {
         let (writes, failed_writes) = self.persister.writes();

@@ -16,7 +16,7 @@ use headwater_share::internal::{
 };
 use headwater_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex, TopicPartition};
 
-/// An operation of a request, or the reason why it is none.
+/// An operation parsed from a request, or the reason why it is invalid.
 type Parsed = (TopicPartition, Result<StateOp, ErrorCode>);
 
 /// A request to a share coordinator.
@@ -58,13 +58,13 @@ pub(super) fn results(response: &ShareResponse) -> Vec<(TopicPartition, StateRes
     }
 }
 
-/// The own fields of a partition in a request.
+/// The API-specific fields of a partition in a request.
 trait Item {
     fn set_op(&mut self, _: &StateOp) {}
     fn op(&self) -> Result<StateOp, ErrorCode>;
 }
 
-/// The own fields of a partition in a response.
+/// The API-specific fields of a partition in a response.
 trait Outcome {
     fn set_state(&mut self, _: Option<&ShareState>) {}
     fn state(&self) -> StateResult {
@@ -72,7 +72,7 @@ trait Outcome {
     }
 }
 
-/// All five have the same shape: a group, its topics and their partitions.
+/// All five APIs have the same shape: a group, its topics and their partitions.
 macro_rules! state_api {
     ($api:ident: $request:ident, $topic:ident, $response:ident, $result:ident) => {
         impl StateApi for $api::$request {

@@ -1,4 +1,4 @@
-//! A request's way to the coordinators on this broker, and the answers' way back.
+//! Routes a request to this broker's transaction coordinators, and collects their responses.
 
 use crate::call::{Answer, Call};
 use crate::coordinators::{TRANSACTIONS_TOPIC, partition_in};
@@ -8,7 +8,7 @@ use headwater_protocol::wire::Str;
 use headwater_transaction::{Change, Producer, Request, Response};
 use headwater_types::ErrorCode;
 
-/// Asks for a change of a transactional id, and calls `finish` with the outcome.
+/// Requests a change to a transactional id's state, and calls `finish` with the outcome.
 pub(crate) fn change<T: 'static>(
     call: &mut Call<'_>,
     id: Str,
@@ -26,8 +26,8 @@ pub(super) fn outcome_of(responses: &[Response]) -> Result<Producer, ErrorCode> 
     responses.first().map_or(Err(ErrorCode::CoordinatorNotAvailable), Response::producer)
 }
 
-/// Asks the coordinators of these partitions, and calls `finish` with their responses in any order. The coordinators keep
-/// the deadlines.
+/// Sends requests to the coordinators of these partitions, and calls `finish` with their responses in any order. The
+/// coordinators enforce the deadlines.
 pub(crate) fn ask_each<T: 'static>(
     call: &mut Call<'_>,
     asked: Vec<(i32, Request)>,

@@ -15,7 +15,7 @@ use headwater_types::{Now, Offset, ProducerId, TopicPartition};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Pause between two looks at all partitions, in ms. Coordinators have that long to name an id.
+/// The interval between two checks of all partitions, in ms. Coordinators have that long to return a transactional id.
 const LOOK_EVERY_MS: u64 = 30_000;
 
 /// Kafka counts a transaction as late if its last write is this much older than the maximum timeout, in ms.
@@ -59,12 +59,12 @@ impl Oldest {
 }
 
 impl BlockedPartitions {
-    /// Kafka's PartitionsWithLateTransactionsCount, as of the last look.
+    /// Kafka's PartitionsWithLateTransactionsCount, as of the last check.
     pub fn late_count(&self) -> usize {
         self.0.lock().oldest.values().filter(|oldest| oldest.is_late).count()
     }
 
-    /// Looks at all partitions, if that is due.
+    /// Checks all partitions, if that is due.
     pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
         let overdue = self.0.lock().look(node.facts(), view, now);
         if overdue.is_empty() {

@@ -1,10 +1,10 @@
-//! Figures of transactions, for metrics.
+//! Transaction metrics.
 
 use crate::node::Node;
 use headwater_types::Now;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// How transactions stand on one broker. Counts begin with its start.
+/// One broker's transaction metrics. Counts begin at its startup.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TransactionFigures {
@@ -14,32 +14,33 @@ pub struct TransactionFigures {
     pub open: usize,
     /// The age of the oldest one, in ms.
     pub oldest_age_ms: i64,
-    /// Transactions whose Complete record the log has refused so far.
+    /// Transactions whose Complete record could not be appended yet.
     pub awaiting_log: usize,
     /// Markers whose partition has no leader.
     pub leaderless_markers: u64,
     /// Committed transactions, each from its decision until all markers are committed.
     pub commits: Timed,
-    /// The same for aborted ones.
+    /// Aborted transactions, timed in the same way.
     pub aborts: Timed,
-    /// Questions of this broker's partitions to coordinators.
+    /// Verification requests from this broker's partitions to coordinators.
     pub verifications: Timed,
-    /// Those that a coordinator has refused or not answered.
+    /// Verifications that a coordinator has rejected or not answered.
     pub failed_verifications: u64,
-    /// Led partitions whose oldest open transaction has been silent for 5 minutes beyond the maximum timeout.
+    /// Partitions led by this broker whose oldest open transaction has had no write for 5 minutes beyond the maximum
+    /// timeout.
     pub late_partitions: usize,
 }
 
 /// How often something has happened, and how long it took.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Timed {
-    /// How often.
+    /// The number of occurrences.
     pub count: u64,
-    /// All times together, in ms.
+    /// Their total duration, in ms.
     pub sum_ms: u64,
 }
 
-/// The figures that are counted as they happen.
+/// The metrics that are updated as events happen.
 #[derive(Default)]
 pub(crate) struct TransactionCounters {
     pub(super) leaderless_markers: AtomicU64,
@@ -67,7 +68,7 @@ impl Timer {
 }
 
 impl Node {
-    /// How transactions stand on this broker.
+    /// This broker's transaction metrics.
     pub fn transaction_figures(&self, now: Now) -> TransactionFigures {
         let counters = &self.transaction_counters;
         let mut all = TransactionFigures {
@@ -85,7 +86,7 @@ impl Node {
                 for (_, known) in transactions.open() {
                     all.open += 1;
                     all.awaiting_log += usize::from(known.lacks_complete_record());
-                    // An abort in the second protocol may end a transaction that never began.
+                    // With `transaction.version` 2, an abort may end a transaction that never began.
                     if !known.partitions.is_empty() {
                         let age_ms = now.wall_ms.saturating_sub(known.started_ms);
                         all.oldest_age_ms = all.oldest_age_ms.max(age_ms);

@@ -1,7 +1,7 @@
 //! Brings the markers of decided transactions to their partitions, and tells the coordinator when all are committed.
 //!
-//! One request is under way to each other broker at a time. The next one takes all markers that have come due meanwhile.
-//! Nothing here is durable: a new coordinator asks for the markers again.
+//! One request is in flight to each other broker at a time. The next one carries all markers that have become due
+//! meanwhile. Nothing here is durable: a new coordinator requests the markers again.
 
 use super::ANSWER_BYTES_MAX;
 use crate::ask::{Ask, PeerConnection, PeerRequest};
@@ -29,10 +29,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// Pause before a marker that has failed is written again, in ms.
 const RETRY_MS: u64 = 50;
 
-/// After failures for so long the broker warns of a transaction, in ms.
+/// How long a transaction's markers may keep failing before the broker warns, in ms.
 const STUCK_AFTER_MS: u64 = 15_000;
 
-/// The pause from then on, in ms.
+/// The retry backoff after `STUCK_AFTER_MS`, in ms.
 const STUCK_RETRY_MS: u64 = 1_000;
 
 /// How long another broker may take to answer, in ms. It waits 5 s for a commit. If it has to open a log first, the
@@ -70,17 +70,17 @@ pub(crate) struct MarkerQueue {
     added: Mutex<Vec<Job>>,
     /// Taken before the locks of coordinators and partitions.
     state: Mutex<State>,
-    /// Whether a thread has found another one at work, and left its round to that one.
+    /// Whether a thread found `state` locked, and left its round to the lock's holder.
     is_wanted: AtomicBool,
-    /// Whether the last round has left a request under way.
+    /// Whether the last round has left a request in flight.
     has_flights: AtomicBool,
 }
 
 #[derive(Default)]
 struct State {
-    /// An answer names a marker by its producer id alone.
+    /// By producer id, because a response identifies a marker by nothing else.
     jobs: BTreeMap<ProducerId, Job>,
-    /// The number of the request that is under way to each broker.
+    /// The number of the request in flight to each broker.
     flights: BTreeMap<BrokerId, u64>,
     last_number: u64,
     /// When the next retry is scheduled.
@@ -102,7 +102,7 @@ struct Job {
     is_reported: bool,
     /// Whether a marker was given up because of its producer's epoch.
     is_stale: bool,
-    /// Rounds pass over the job before this time, because all its markers wait for a retry.
+    /// Rounds skip the job until this time, because all its markers wait for a retry.
     rests_until_ms: u64,
     /// Its markers whose partition had no leader at the last visit.
     leaderless: u64,
@@ -111,14 +111,14 @@ struct Job {
 enum Stage {
     /// The marker is to be written, but not before this time.
     Due(u64),
-    /// The request of this number has taken it to a broker.
+    /// The marker was sent to a broker in the request with this number.
     Sent(BrokerId, u64),
-    /// It stands in a log of this broker.
+    /// The marker was appended to a local log.
     Written(Arc<Partition>, Promise),
 }
 
 impl MarkerQueue {
-    /// A coordinator's decision is committed.
+    /// Queues the markers for a coordinator's committed decision.
     pub fn add(&self, from: &Hosted<Transactions>, markers: Markers, out: &mut Outbox) {
         let Markers { decision, partitions } = markers;
         let left = partitions.iter().flat_map(|(topic, indexes)| {
@@ -127,7 +127,7 @@ impl MarkerQueue {
         let (coordinator, coordinator_epoch) = (from.index(), from.epoch());
         let left = left.collect();
         let added = &mut *self.added.lock();
-        // One round takes all that a commit has decided.
+        // One round handles all the jobs that were added together.
         if added.is_empty() {
             out.push(Effect::schedule(Due::Markers, None));
         }
@@ -144,8 +144,8 @@ impl MarkerQueue {
         });
     }
 
-    /// Takes each marker as far as it can go now. One thread does that at a time. A second call leaves its work to the
-    /// first and returns, because a stalled disk may hold that one up.
+    /// Advances each marker as far as possible. One thread does that at a time. A second caller leaves its work to the
+    /// first and returns, because a stalled disk may block the first.
     pub fn attend(&self, node: &Node, now: Now, out: &mut Outbox) {
         self.is_wanted.store(true, Ordering::SeqCst);
         let Some(mut state) = self.state.try_lock() else { return };
@@ -169,7 +169,7 @@ impl MarkerQueue {
         let State { jobs, flights, last_number, retry_ms } = state;
         let added = std::mem::take(&mut *self.added.lock());
         jobs.extend(added.into_iter().map(|job| (job.decision.producer.id, job)));
-        // After the jobs, so that it knows each topic that they name.
+        // Read the view after taking the jobs, so that it has each topic that they name.
         let view = &node.view();
         let mut round = Round {
             node,
@@ -249,11 +249,11 @@ impl MarkerQueue {
 }
 
 impl Job {
-    /// An attempt has failed. Returns the next stage of the partition; `None` if it can take no marker at all.
+    /// Handles a failed attempt. Returns the partition's next stage, or `None` if it can never accept the marker.
     ///
-    /// A marker that is refused for its epochs is retried too, because a coordinator that has a successor learns that from the
-    /// metadata. If the producer's epoch stays stale, a repair has removed this coordinator's newer records. Then no attempt can
-    /// succeed, and the transaction would block its id for ever.
+    /// A marker that is rejected for its epochs is retried too, because a replaced coordinator learns of that from the
+    /// metadata. If the producer's epoch stays stale, a repair has removed this coordinator's newer records. Then no
+    /// attempt can succeed, and the transaction would block its id forever.
     fn failed(
         &mut self,
         node: &Node,
@@ -278,7 +278,7 @@ impl Job {
         (!is_skipped).then(|| Stage::Due(now.monotonic_ms.saturating_add(pause_ms)))
     }
 
-    /// Takes in the outcome of an attempt.
+    /// Applies the outcome of an attempt.
     fn settle(&mut self, node: &Node, key: (Str, i32), error: ErrorCode, now: Now) {
         let next =
             if error == ErrorCode::None { None } else { self.failed(node, &key, error, now) };
@@ -289,7 +289,7 @@ impl Job {
     }
 }
 
-/// One visit of all jobs.
+/// One pass over all jobs.
 struct Round<'a> {
     node: &'a Node,
     view: &'a View,
@@ -298,7 +298,7 @@ struct Round<'a> {
     flights: &'a BTreeMap<BrokerId, u64>,
     last_number: &'a mut u64,
     requests: BTreeMap<BrokerId, Outgoing>,
-    /// The first retry.
+    /// The time of the earliest retry.
     retry_ms: Option<u64>,
 }
 
@@ -374,7 +374,7 @@ impl Round<'_> {
             .and_then(|topic| Some((topic.id, topic.partition(PartitionIndex(key.1))?.leader)));
         // A deleted partition blocks no transaction.
         let Some((topic, leader)) = found else { return Ok(true) };
-        // Neither does a mirror's copy, which has taken none of its records.
+        // Neither does a mirror's read-only copy, which has accepted none of the transaction's records.
         if read_only(&self.view.image, &key.0).is_some() {
             return Ok(true);
         }
@@ -404,8 +404,8 @@ impl Round<'_> {
         partition.watch_marker(promise).map_err(|error| code_of(&error))
     }
 
-    /// Adds a marker to the next request to a broker, and returns the number of that request. `None` if the marker has to
-    /// wait for an answer of that broker.
+    /// Adds a marker to the next request to a broker, and returns the number of that request. `None` if the marker must
+    /// wait for a response from that broker.
     fn send(
         &mut self,
         broker: BrokerId,

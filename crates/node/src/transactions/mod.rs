@@ -35,7 +35,7 @@ use headwater_transaction::{Event, Protocol, Response, Settings, Transactions, W
 use headwater_types::ProducerId;
 use std::sync::Arc;
 
-/// Bytes of the largest answer of another broker.
+/// The maximum size of another broker's response.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
 
 impl Kind for Transactions {

@@ -1,6 +1,7 @@
-//! A leader asks a coordinator whether partitions belong to a transaction, or has them added (KIP-890).
+//! A leader asks a coordinator to verify that partitions belong to a transaction, or to add them (KIP-890).
 //!
-//! One request is under way to each other broker at a time. The next one takes all questions that have come meanwhile.
+//! One request is in flight to each other broker at a time. The next one carries all verifications that were queued
+//! meanwhile.
 
 use super::ANSWER_BYTES_MAX;
 use super::ask::{change, outcome_of, wait};
@@ -22,17 +23,18 @@ use std::sync::atomic::Ordering::Relaxed;
 /// How long a write waits for another broker's answer, in ms. Then the producer retries.
 const WAIT_MAX_MS: u64 = 3_000;
 
-/// Questions that wait for one broker. Each connection has one at most, but a client may connect again and again.
+/// The maximum number of queued verifications per broker. Each connection has at most one, but a client may keep
+/// reconnecting.
 const QUEUED_MAX: usize = 100_000;
 
-/// Questions in one request.
+/// The maximum number of verifications in one request.
 const ASKED_AT_ONCE: usize = 1_000;
 
-/// Asks the coordinator of `id`, and calls `then` with its verdict. In the second protocol the question adds the partitions.
-/// Later requests of the connection wait meanwhile, so that sequences keep their order.
+/// Asks the coordinator of `id`, and calls `then` with the result. With `transaction.version` 2 the request also adds
+/// the partitions. Later requests of the connection wait meanwhile, so that sequence numbers stay in order.
 ///
-/// The errors are those of the newest AddPartitionsToTxn, but for a coordinator that cannot answer now: that is always
-/// COORDINATOR_NOT_AVAILABLE.
+/// The errors are those of the newest AddPartitionsToTxn, except that a coordinator that cannot respond now always
+/// gives COORDINATOR_NOT_AVAILABLE.
 pub(crate) fn verify<T: 'static>(
     call: &mut Call<'_>,
     id: &str,
@@ -77,7 +79,7 @@ fn told_for(error: ErrorCode) -> ErrorCode {
             ErrorCode::CoordinatorNotAvailable
         }
         ErrorCode::ProducerFenced => ErrorCode::InvalidProducerEpoch,
-        // This broker may not ask, and the producer cannot help that.
+        // It is this broker that lacks the permission, not the producer.
         ErrorCode::ClusterAuthorizationFailed => ErrorCode::InvalidTxnState,
         other => other,
     }
@@ -119,21 +121,21 @@ impl Question {
     }
 }
 
-/// The questions for other brokers.
+/// The pending verifications for other brokers.
 #[derive(Default)]
 pub(crate) struct Verifications(Mutex<BTreeMap<BrokerId, Lane>>);
 
 #[derive(Default)]
 struct Lane {
     queued: VecDeque<Question>,
-    /// The questions of the request that is under way. An answer names them by transactional id alone.
+    /// The verifications in the request in flight. A response identifies them only by transactional id.
     asked: BTreeMap<Str, Question>,
-    /// Of that request.
+    /// The number of the request in flight.
     number: u64,
 }
 
 impl Verifications {
-    /// Returns false if too many questions wait.
+    /// Returns false if too many verifications are queued.
     fn queue(&self, broker: BrokerId, question: Question, now: Now, out: &mut Outbox) -> bool {
         let mut lanes = self.0.lock();
         let lane = lanes.entry(broker).or_default();
@@ -184,7 +186,7 @@ fn error_of(result: &AddPartitionsToTxnResult) -> ErrorCode {
 }
 
 impl Lane {
-    /// Sends the questions that wait, unless a request is under way.
+    /// Sends the queued verifications, unless a request is in flight.
     fn send(&mut self, broker: BrokerId, now: Now, out: &mut Outbox) {
         if !self.asked.is_empty() {
             return;

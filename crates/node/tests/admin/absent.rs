@@ -1,5 +1,4 @@
-//! Questions about features that the broker does not have, with the answers of Apache Kafka 4.3.1 where
-//! the feature is off or there is nothing to tell.
+//! Requests about features that are off or unused. The responses match those of Apache Kafka 4.3.1.
 
 use crate::support::Broker;
 use crate::{Outcome, bad, bare, code, create, outcome, text};
@@ -195,7 +194,7 @@ fn a_topic_id_decides_over_a_name() {
         (code(told.error_code), told.name.map(|name| name.to_string()))
     };
     let named = |name: &str| Some(name.to_owned());
-    // So asks Java's consumer that subscribes with a pattern of the broker's.
+    // The Java consumer sends this when it subscribes with a broker-side regex.
     assert_eq!(ask(&mut broker, 13, "", id), (ErrorCode::None, named("t")));
     let mut other = id;
     other.0[15] ^= 1;

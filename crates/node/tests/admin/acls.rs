@@ -1,4 +1,4 @@
-//! CreateAcls, DescribeAcls and DeleteAcls, and the audit log. The rights of each API are tested in
+//! CreateAcls, DescribeAcls and DeleteAcls, and the audit log. The permissions of each API are tested in
 //! `crates/tests/client-tests`, where the same table runs on Apache Kafka.
 
 use crate::support::acls::{allowing, naming};

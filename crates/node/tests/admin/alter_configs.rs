@@ -276,7 +276,7 @@ fn too_many_resources_are_refused_with_a_bounded_answer() {
 /// Configs by name; `None` is a null value.
 type Entries<'a> = &'a [(&'a str, Option<&'a str>)];
 
-/// The older request: resource and its configs.
+/// Sends the legacy AlterConfigs with these resources and their configs.
 fn replace(
     broker: &mut Broker,
     resources: &[(i8, &str, Entries<'_>)],

@@ -40,7 +40,7 @@ fn described(
     response.results
 }
 
-/// Topic, partition and size of everything in a folder.
+/// Topic, partition and size of each replica in a log directory.
 fn held(result: &DescribeLogDirsResult) -> Vec<(String, i32, i64)> {
     let topics = result.topics.iter();
     topics
@@ -91,7 +91,7 @@ fn each_folder_is_told_by_itself() {
     assert_eq!(counts, [2, 2], "spread evenly");
 }
 
-/// Topic, partition and code of each answer.
+/// Requests moves, and returns the topic, partition and error code of each result.
 fn moved(broker: &mut Broker, wishes: &[(&str, &str, &[i32])]) -> Vec<(String, i32, ErrorCode)> {
     let dirs = wishes.iter().map(|(path, topic, partitions)| AlterReplicaLogDir {
         path: text(path),
@@ -151,7 +151,7 @@ fn a_replica_may_be_wanted_in_any_folder_of_the_broker() {
     }
 }
 
-/// Sets which folders are cordoned, and gives what that came to.
+/// Sets the cordoned log directories, and returns the error code and message.
 fn cordon(broker: &mut Broker, folders: &str) -> (ErrorCode, Option<String>) {
     let request = IncrementalAlterConfigsRequest {
         resources: vec![AlterConfigsResource {
@@ -226,7 +226,7 @@ fn a_broker_whose_folders_are_all_cordoned_is_given_nothing() {
                      fenced, or have all their log directories cordoned.";
         let refused = (ErrorCode::InvalidReplicationFactor, Some(words.to_owned()));
         assert_eq!(try_create(&mut broker, "b", -1), refused);
-        // Who names the broker gets it.
+        // An explicit assignment to the broker still works.
         assert_eq!(try_create(&mut broker, "c", 1).0, ErrorCode::None);
         let request = CreatePartitionsRequest {
             topics: vec![CreatePartitionsTopic {

@@ -53,7 +53,7 @@ fn message(bytes: &[u8]) -> SaslAuthenticateRequest {
     SaslAuthenticateRequest { auth_bytes: bytes.to_vec().into(), ..Default::default() }
 }
 
-/// Gives the session's lifetime. A refusal must come late, have the one text, and end the connection.
+/// Returns the session's lifetime. A rejection must be delayed, have the standard message, and close the connection.
 pub fn log_in(broker: &mut Broker, credentials: &Credentials) -> Result<i64, ErrorCode> {
     assert_eq!(shake_hands(broker, credentials.mechanism()), ErrorCode::None);
     let mut client = ClientLogin::new(credentials, [1; 32]);
@@ -98,7 +98,7 @@ fn upsertion(name: &str, mechanism: i8, iterations: i32) -> ScramCredentialUpser
     }
 }
 
-/// The codes, by the users' names.
+/// Returns the error codes, ordered by user name.
 fn alter(
     broker: &mut Broker,
     deleted: &[&str],

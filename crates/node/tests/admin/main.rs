@@ -1,5 +1,5 @@
-//! The admin APIs, asked over frames: each good case and each error, with the codes and texts of
-//! Apache Kafka 4.3.1.
+//! The admin APIs, tested through encoded frames: each success and each error, with the codes and messages of Apache
+//! Kafka 4.3.1.
 
 #![allow(
     clippy::expect_used,
@@ -29,17 +29,17 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Uuid};
 use support::Broker;
 
-/// A text of a message.
+/// Converts a string to the protocol's type.
 fn text(text: &str) -> Str {
     Str::from(text)
 }
 
-/// The code behind a number.
+/// The error code with this number.
 fn code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).expect("a code of Kafka's")
 }
 
-/// What an item of an answer says went wrong.
+/// The name, error code and message of an item in a response.
 type Outcome = (String, ErrorCode, Option<String>);
 
 fn outcome(name: impl ToString, error_code: i16, message: Option<&Str>) -> Outcome {

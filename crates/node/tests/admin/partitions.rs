@@ -33,7 +33,7 @@ fn request(
     }
 }
 
-/// What an answer holds in short: topic, code, partitions; and where to go on.
+/// A summary of a response: each topic with its error code and partitions, and the next cursor.
 type Page = (Vec<(String, ErrorCode, Vec<i32>)>, Option<(String, i32)>);
 
 fn page(response: &DescribeTopicPartitionsResponse) -> Page {
@@ -141,7 +141,7 @@ fn the_broker_has_a_limit_of_its_own() {
     assert_eq!(page(&response).1, Some(("x003".to_owned(), 0)));
 }
 
-/// Code, epoch and end for a partition's asked epoch.
+/// The error code, epoch and end offset for a partition's requested epoch.
 fn end_of(
     broker: &mut Broker,
     topic: &str,
@@ -188,7 +188,7 @@ fn an_epoch_ends_where_the_next_begins_or_the_log_ends() {
     }
 }
 
-/// Code and words of the answer to a wish for replicas.
+/// Requests a reassignment, and returns the error code and message.
 fn reassign(
     broker: &mut Broker,
     topic: &str,

@@ -1,4 +1,4 @@
-//! What the admin APIs answer to those who may not ask.
+//! The responses of the admin APIs to unauthorized clients.
 
 use crate::support::{Broker, Options};
 use crate::{code, create, text};
@@ -9,7 +9,7 @@ use headwater_types::{ErrorCode, Uuid};
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// Allows everything until it is told what to deny.
+/// Allows every operation that is not in `denied`.
 #[derive(Default)]
 struct Denying {
     denied: Mutex<Vec<Operation>>,
@@ -21,7 +21,7 @@ impl Authorizer for Denying {
     }
 }
 
-/// A broker with a topic `t`, and what denies.
+/// A broker with a topic `t`, its authorizer and the topic's id.
 fn broker() -> (Broker, Arc<Denying>, Uuid) {
     let authorizer = Arc::new(Denying::default());
     let mut broker =

@@ -27,7 +27,7 @@ fn start() -> Broker {
     Broker::start_with(Options { settings, ..Options::default() })
 }
 
-/// As with a certificate.
+/// Sets the connection's principal, as a client certificate would.
 fn by<'b>(broker: &'b mut Broker, user: &str) -> &'b mut Broker {
     connection(broker).context.principal = format!("User:{user}").into();
     broker
@@ -71,7 +71,7 @@ fn create(broker: &mut Broker, renewer_type: &str) -> Token {
     broker.ask(3, &request)
 }
 
-/// Gives the time from the token's issue to its end.
+/// Renews the token, and returns the time from its issue to its expiry.
 fn renew(broker: &mut Broker, token: &Token) -> Result<i64, ErrorCode> {
     let response = broker
         .ask(2, &RenewDelegationTokenRequest { hmac: token.hmac.clone(), ..Default::default() });

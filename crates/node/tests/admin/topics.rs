@@ -335,7 +335,7 @@ fn by_id(topic_id: Uuid) -> DeleteTopicState {
     DeleteTopicState { name: None, topic_id, ..DeleteTopicState::default() }
 }
 
-/// Name, id, code and words of each answer.
+/// Name, id, error code and message of each result.
 fn delete(
     broker: &mut Broker,
     topics: Vec<DeleteTopicState>,

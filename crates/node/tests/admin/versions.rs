@@ -1,5 +1,4 @@
-//! Every admin API answers at every version that is offered: nothing that an older version cannot
-//! say gets into its answer.
+//! Every admin API responds at every supported version: no response has a field that its version cannot encode.
 
 use crate::quorum::{Fixed, quorum};
 use crate::support::{Broker, Options};

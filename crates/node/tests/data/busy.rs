@@ -17,10 +17,10 @@ use std::sync::{Arc, Mutex};
 use std::thread::{self, ThreadId};
 use std::time::Duration;
 
-/// Longer than a test takes. If something waits for so long, it waits for itself.
+/// Longer than a test takes. A wait that lasts this long is a deadlock.
 const IN_VAIN: Duration = Duration::from_secs(10);
 
-/// Stops another thread than the test's own, once, where that does something to the disk.
+/// Blocks a thread other than the test's own, once, at a chosen disk operation.
 #[derive(Debug)]
 struct Gate {
     own: ThreadId,
@@ -31,14 +31,14 @@ struct Gate {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Stop {
-    /// It makes the names in a folder durable.
+    /// The thread syncs a directory.
     FolderSync,
-    /// It gives up a partition's folder.
+    /// The thread deletes a partition's directory.
     Deletion,
 }
 
 impl Gate {
-    /// The gate, the end that tells when somebody stands before it, and the one that opens it.
+    /// Returns the gate, a receiver that signals when a thread has reached it, and a sender that opens it.
     fn new(at: Stop) -> (Arc<Self>, Receiver<()>, Sender<()>) {
         let (reached, told) = channel();
         let (let_go, may_go) = channel();
@@ -168,7 +168,7 @@ fn requests_wait_for_the_end_of_a_move_and_those_for_other_partitions_do_not() {
     assert_eq!(outcomes(&broker.ask(9, &first)), [(0, ErrorCode::None, 0)]);
     broker.hold_tasks(true);
     assert_eq!(wish_for(&mut broker, "/logs-1", "moving", 0), ErrorCode::None);
-    // The old folder is to sync this record, and the new one those behind it.
+    // The old log directory must sync this record, and the new one the later records.
     let view = broker.node.view();
     let moving = view.partitions.values().find(|one| &**one.name() == "moving").expect("held here");
     moving.append(small(), None, broker.now, &mut Outbox::new()).expect("appended");

@@ -1,4 +1,4 @@
-//! Compacted topics: what is kept, when it happens, and what may go on meanwhile.
+//! Compacted topics: which records stay, when compaction runs, and what may happen meanwhile.
 
 use super::moves::wish_for;
 use super::{create, fetch_request, outcomes, partitions, produce_request, values};
@@ -26,7 +26,7 @@ const EAGER: &[(&str, &str)] = &[
     ("min.cleanable.dirty.ratio", "0.01"),
 ];
 
-/// Nothing is compacted unless somebody asks for it, and then only what has been there for a while.
+/// Compaction runs only on request, and only for records that are old enough.
 const PATIENT: &[(&str, &str)] = &[
     ("cleanup.policy", "compact"),
     ("internal.segment.bytes", "500"),
@@ -40,8 +40,7 @@ fn broker_with(settings: Vec<(&'static str, &'static str)>, configs: &[(&str, &s
     broker
 }
 
-/// A broker with a topic that is compacted eagerly, and so much in it: values count up, keys are the
-/// last digits of them.
+/// A broker with an eagerly compacted topic of 60 records. Values count up, and each key is its value's last digit.
 fn filled(settings: Vec<(&'static str, &'static str)>) -> Broker {
     let mut broker = broker_with(settings, EAGER);
     fill(&mut broker, 0..60);
@@ -71,7 +70,7 @@ fn keyed(broker: &Broker, records: &[(Option<&str>, &str)]) -> Records {
     Records::in_memory(batch.finish().expect("a batch").into_bytes())
 }
 
-/// Offsets and values of all that is there.
+/// The offsets and values of all records.
 fn all(broker: &mut Broker) -> Vec<(i64, String)> {
     let (mut all, mut next) = (Vec::new(), 0);
     loop {
@@ -80,7 +79,7 @@ fn all(broker: &mut Broker) -> Vec<(i64, String)> {
         let data = partitions(&response)[0];
         assert_eq!(data.error_code, 0);
         all.extend(values(data).into_iter().filter(|(offset, _)| *offset >= next));
-        // A batch may be there for its offsets only.
+        // A batch may be empty, and only cover offsets.
         let bytes = data.records.clone().and_then(Records::into_memory).unwrap_or_default();
         let batches = ReceivedBatches::parse(bytes, BatchLimits::NONE).expect("whole batches");
         let Some(last) = batches.into_iter().next_back() else { return all };
@@ -93,7 +92,7 @@ fn partition(broker: &Broker) -> Arc<Partition> {
     Arc::clone(broker.node.view().partitions.values().next().expect("one"))
 }
 
-/// Lets cleaners look for work, and do it, however slowly.
+/// Advances time until even throttled cleaners have finished.
 fn clean(broker: &mut Broker) {
     for _ in 0..30 {
         broker.pass(60_000);
@@ -101,7 +100,7 @@ fn clean(broker: &mut Broker) {
     }
 }
 
-/// Sees to it that nothing but replaced values is gone, and gives how many are left of so many.
+/// Asserts that only superseded values are gone, and returns how many of `count` records are left.
 fn left_of(broker: &mut Broker, count: i64) -> usize {
     let found = all(broker);
     for (offset, value) in &found {
@@ -135,7 +134,7 @@ fn of_each_key_the_newest_record_stays() {
 #[test]
 fn no_answer_is_without_a_record_where_there_is_one() {
     let mut broker = broker_with(vec![], EAGER);
-    // Many segments of which nothing stays.
+    // Many segments that compaction empties completely.
     for number in 0..200 {
         let batch = keyed(&broker, &[(Some("k"), &format!("{number} {}", "x".repeat(400)))]);
         let response = broker.ask(9, &produce_request(-1, vec![(0, batch)]));
@@ -246,7 +245,7 @@ fn a_wish_is_for_what_can_be_compacted_soon() {
     clean(&mut broker);
     let left = left_of(&mut broker, 120);
     assert!((60..90).contains(&left), "{left}");
-    // The rest is old enough now, and others may be waiting for a cleaner.
+    // The rest is old enough now, but the request has ended, because other logs may be waiting for a cleaner.
     broker.pass(LAG_MS);
     clean(&mut broker);
     assert_eq!(left_of(&mut broker, 120), left);
@@ -278,7 +277,7 @@ fn cleaners_that_look_at_the_same_time_find_a_log_each() {
 fn a_sync_of_names_that_fails_in_a_compaction_is_the_folders_failure() {
     let mut broker = filled(vec![]);
     broker.tick();
-    // The folder's own sync, which is under way meanwhile, goes well.
+    // The log directory's own sync is in flight meanwhile, and succeeds.
     broker.hold_disk(true);
     let batch = keyed(&broker, &[(Some("k"), "v")]);
     broker.send(9, &produce_request(-1, vec![(0, batch)]));
@@ -296,7 +295,7 @@ fn a_sync_of_names_that_fails_in_a_compaction_is_the_folders_failure() {
 
 #[test]
 fn a_log_without_room_does_not_stop_the_others() {
-    // Whichever is looked at first.
+    // Try both orders, because either log may be chosen first.
     for (large, small) in [(0, 1), (1, 0)] {
         let mut broker = Broker::start();
         broker.tick();
@@ -331,7 +330,7 @@ fn a_log_without_room_does_not_stop_the_others() {
         let facts = broker.node.take_facts();
         assert!(facts.iter().any(|fact| matches!(fact, Fact::FolderFull { .. })), "{facts:?}");
 
-        // It is not tried again at once, and is once there may be room.
+        // The cleaner retries only after the backoff.
         broker.disk.plan_failures(|plan| plan.capacity_bytes = None);
         broker.pass(30_000);
         broker.tick();
@@ -342,11 +341,11 @@ fn a_log_without_room_does_not_stop_the_others() {
     }
 }
 
-/// Nobody but cleaners has tasks, and a log takes them several.
+/// Only cleaners run tasks, and each log takes several.
 const ALONE: &[(&str, &str)] =
     &[("log.scrub.bytes.per.second", "0"), ("log.cleaner.io.max.bytes.per.second", "2000")];
 
-/// Has something happen when a cleaner is in the middle of the log, and lets it go on.
+/// Pauses a cleaner in the middle of the log, runs `happens`, and resumes the cleaner.
 fn meanwhile(broker: &mut Broker, happens: impl FnOnce(&mut Broker)) {
     broker.tick();
     broker.hold_tasks(true);
@@ -376,7 +375,7 @@ fn two_cleaners_do_not_write_the_same_files() {
         let mut broker = filled([ALONE, &[("log.cleaner.threads", "2")]].concat());
         broker.tick();
         broker.hold_tasks(true);
-        // Which cleaner goes on next.
+        // Chooses which cleaner runs next.
         let mut bits = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
         for step in 0..24 {
             if step == 4 + seed % 8 {
@@ -435,7 +434,7 @@ fn retention_waits_for_the_cleaner_which_sees_to_it() {
         assert!(broker.apply_retention().is_empty());
         assert_eq!(log_start(broker), Some(0));
     });
-    // Passes may follow each other so closely that nobody else comes in between.
+    // Passes may follow each other so closely that housekeeping never runs in between.
     clean(&mut broker);
     assert!(broker.node.take_facts().iter().any(|fact| matches!(fact, Fact::LogCompacted { .. })));
     assert!(log_start(&broker) > Some(0));
@@ -449,7 +448,7 @@ fn a_replica_changes_its_folder_while_it_is_compacted() {
     let partition = partition(&broker);
     meanwhile(&mut broker, |broker| {
         wish_for(broker, other.expect("another folder"), "t", 0);
-        // The cleaner comes back when all is over, with what it made of the old files.
+        // The cleaner resumes after the move, with a result that is based on the old files.
         while partition.folder().path() == before {
             broker.do_newest_task();
         }
@@ -459,7 +458,7 @@ fn a_replica_changes_its_folder_while_it_is_compacted() {
     assert!(left_of(&mut broker, 60) < 30);
     let clean_end = |broker: &Broker| partition.compaction(broker.now).map(|told| told.clean_end);
     let told = clean_end(&broker);
-    // What was compacted stays so where the log goes.
+    // A moved log keeps its compaction progress.
     wish_for(&mut broker, &before.to_string_lossy(), "t", 0);
     assert_eq!(partition.folder().path(), before);
     assert_eq!(clean_end(&broker), told);
@@ -471,7 +470,7 @@ fn a_damaged_log_does_not_stop_the_others() {
     let header_only = ("record.validation", "header");
     let mut broker = broker_with(vec![], &[("internal.segment.bytes", "500"), header_only]);
     create(&mut broker, "other", 1, EAGER);
-    // Its checksum is right, and its records are none: nobody looks at them before a cleaner does.
+    // The checksum is valid, but the records are malformed. The cleaner is the first to parse them.
     let lying = lying(&broker);
     let response = broker.ask(9, &produce_request(-1, vec![(0, lying)]));
     assert_eq!(outcomes(&response), [(0, ErrorCode::None, 0)]);
@@ -502,7 +501,7 @@ fn damage_that_a_cleaner_meets_is_reported_as_damage() {
     assert!(broker.node.take_facts().iter().any(|fact| matches!(fact, Fact::LogDamaged { .. })));
 }
 
-/// How many logs were given up since it was asked last.
+/// How many logs became uncleanable since the last call.
 fn uncleanable(broker: &Broker) -> usize {
     let facts = broker.node.take_facts();
     facts.iter().filter(|fact| matches!(fact, Fact::LogUncleanable { .. })).count()
@@ -510,7 +509,7 @@ fn uncleanable(broker: &Broker) -> usize {
 
 #[test]
 fn a_quarantined_log_does_not_stop_the_others() {
-    // Whichever is looked at first.
+    // Try both orders, because either log may be chosen first.
     for (damaged, sound) in [(0, 1), (1, 0)] {
         let mut broker = Broker::start();
         create(&mut broker, "t", 2, &[("internal.segment.bytes", "500")]);
@@ -523,7 +522,7 @@ fn a_quarantined_log_does_not_stop_the_others() {
         let path = format!("/logs-0/t-{damaged}/00000000000000000000.log");
         let file = broker.disk.open(Path::new(&path), OpenMode::ReadWrite).expect("it is there");
         file.write_at(&[b"damage"], 64).expect("written");
-        // The scrubber comes by.
+        // Let the scrubber find the damage.
         broker.tick();
         broker.pass(500);
         broker.tick();
@@ -540,7 +539,7 @@ fn a_quarantined_log_does_not_stop_the_others() {
     }
 }
 
-/// A batch whose payload was cut and sealed again.
+/// A batch with a corrupt record and a valid checksum.
 fn lying(broker: &Broker) -> Records {
     let bytes = keyed(broker, &[(Some("0"), "0")]).into_memory().expect("in memory");
     let mut bytes = bytes.to_vec();

@@ -1,4 +1,5 @@
-//! A task reads and checks the data that was on disk when a log was opened, and loads what has left the page cache.
+//! A task reads and checks the data that was on disk when a log was opened, and loads data that has left the page
+//! cache.
 
 use super::damage::damage;
 use super::leader::{all, fetch, fetched, leader, send_record};

@@ -1,4 +1,4 @@
-//! A damaged partition: the damaged records are refused by name, and everything else goes on.
+//! A damaged partition: reads of the damaged records get a specific error, and everything else keeps working.
 
 use super::{
     batch, broker_with_topic, create, fetch_request, outcomes, partitions, produce_request, values,
@@ -21,7 +21,7 @@ pub(super) fn damage(broker: &Broker, batch_bytes: usize) {
     file.write_at(&[&[byte[0] ^ 4]], at).expect("written");
 }
 
-/// Otherwise the next start would mend damage from the journal.
+/// Empties the journal, because the next start would otherwise repair the damage from it.
 fn empty_the_journal(broker: &mut Broker) {
     broker.node.close().expect("closed");
     broker.kill_and_restart();
@@ -60,7 +60,7 @@ fn damage_takes_only_itself_out_of_service() {
     empty_the_journal(&mut broker);
     damage(&broker, batch_bytes);
     broker.kill_and_restart();
-    // Consumers tell their application of this one, and retry the other in silence.
+    // Consumers report CORRUPT_MESSAGE to their application, but silently retry KAFKA_STORAGE_ERROR.
     let corrupt = ErrorCode::CorruptMessage.code();
     assert_eq!(fetched(&mut broker, 0, 0), (0, 3, 9));
     for offset in [3, 4, 5] {
@@ -118,7 +118,7 @@ fn a_partition_whose_folder_is_gone_is_told_of_and_takes_nothing() {
         }
         broker.disk.run(&DiskTask::RemoveFolder("/logs-0/t-0".into())).expect("removed");
         broker.kill_and_restart();
-        // Though nobody asks for it.
+        // The loss is reported even though no client has requested the partition.
         assert!(broker.apply_retention().is_empty());
         assert_eq!(told(&mut broker), [(0, Offset(0), LOG.to_owned())], "{stopped}");
         assert_eq!(fetched(&mut broker, 0, 0).0, ErrorCode::CorruptMessage.code());
@@ -126,7 +126,7 @@ fn a_partition_whose_folder_is_gone_is_told_of_and_takes_nothing() {
         let response = broker.ask(9, &produce_request(-1, batches));
         let expected = [(0, ErrorCode::KafkaStorageError, -1), (1, ErrorCode::None, 3)];
         assert_eq!(outcomes(&response), expected);
-        // Who deletes the topic gives them up.
+        // Deleting the topic accepts the loss of its records.
         broker.delete_topic("t");
         create(&mut broker, "t", 1, &[]);
         assert_eq!(produce_offset(&mut broker), (0, ErrorCode::None, 0));
@@ -149,7 +149,7 @@ fn the_scrubber_finds_what_nobody_reads() {
     produce(&mut broker, "t", 0, 3);
     damage(&broker, batch_bytes);
     assert_eq!(broker.node.scrubbed_bytes(), 0);
-    // The first tick only looks at the clock.
+    // The first tick only records the time.
     broker.tick();
     broker.pass(500);
     broker.tick();

@@ -1,4 +1,4 @@
-//! Replicas that give up their logs: reassigned ones, damaged ones, and those that may have missed a tombstone.
+//! Replicas that discard their logs: reassigned ones, damaged ones, and those that may have missed a tombstone.
 
 use super::damage::damage;
 use super::follower::{
@@ -38,7 +38,7 @@ fn ticks(broker: &mut Broker) {
     }
 }
 
-/// The ends of the names of the partition's folders: `0` for the replica, `delete` or `damaged`.
+/// The name suffixes of the partition's directories: `0` for the replica, `delete` or `damaged`.
 fn folders(broker: &Broker) -> Vec<String> {
     let entries = broker.disk.list(Path::new("/logs-0")).expect("there").into_iter();
     let names = entries.filter(|entry| entry.name.starts_with("t-0"));
@@ -183,7 +183,7 @@ fn reload_image(broker: &mut Broker, keeps: impl Fn(&MetadataRecord) -> bool) {
     broker.image = loaded.finish(broker.image.position());
 }
 
-/// Keeps house until the delay for the removal of deleted folders has passed.
+/// Runs housekeeping until the delay for removing deleted directories has passed.
 fn keep_house_for_long(broker: &mut Broker) {
     for _ in 0..3 {
         ticks(broker);
@@ -301,7 +301,7 @@ fn a_damaged_leader_hands_over_and_copies_its_log_anew() {
     assert_eq!((ends(&broker).0, partition(&broker).status().is_damaged), (3, false));
 }
 
-/// Damage may take a producer's last batch along, or a marker.
+/// Damage may destroy a producer's last batch, or a marker.
 #[test]
 fn a_damaged_leader_leaves_sequences_and_transactions_to_its_successor() {
     let mut broker = damaged_leader();
@@ -317,7 +317,7 @@ fn a_damaged_leader_leaves_sequences_and_transactions_to_its_successor() {
     }
 }
 
-/// Damage may take epochs along, and then a sound log seems to diverge.
+/// Damage may destroy leader epochs, and then an intact log seems to diverge.
 #[test]
 fn a_leader_that_may_have_lost_an_epoch_makes_nobody_go_back() {
     // The second batch is damaged. Epoch 1 may hide there only if no sound batch of epoch 0 follows.
@@ -357,7 +357,7 @@ fn a_leader_that_may_have_lost_an_epoch_makes_nobody_go_back() {
     }
 }
 
-/// A leader from a snapshot of its machine would take the complete replicas out of the in-sync set after a while.
+/// Otherwise a leader that was restored from a machine snapshot would soon remove the complete replicas from the ISR.
 #[test]
 fn a_leader_that_lacks_committed_records_hands_over_to_a_replica_in_sync() {
     for (is_in_sync, is_damaged, expected) in
@@ -504,7 +504,7 @@ fn a_cut_into_committed_records_of_a_compacted_log_discards_it() {
     assert_eq!(asked(&take(&mut broker, PeerConnection::Records)).fetch_offset, 0);
 }
 
-/// The first offset of each reported cut, and the batches that its copy has after a power cut.
+/// The first offset of each reported truncation, and the number of batches in its saved copy after a power cut.
 fn kept(broker: &Broker) -> Vec<(i64, usize)> {
     let disk = broker.disk.crash(|_| Fate::Lost);
     let count = |file: &Path| LogDump::open(&disk, file).expect("a segment").flatten().count();
@@ -582,7 +582,7 @@ fn a_leader_keeps_tombstones_for_a_follower_that_catches_up() {
     let mut broker = leader(&[("cleanup.policy", "compact"), ("delete.retention.ms", "0")]);
     broker.command(Command::FenceBroker(BrokerId(3)));
     let mut end = 0;
-    // Appends a tombstone, compacts, and returns the answer that broker 3 gets for the first offset.
+    // Appends a tombstone, compacts, and returns the response that broker 3 gets for the first offset.
     let mut round = |broker: &mut Broker| {
         let (mut tombstone, key) = (BatchBuilder::new(BatchOptions::default()), end.to_string());
         let record = NewRecord { key: Some(key.as_bytes()), ..NewRecord::default() };

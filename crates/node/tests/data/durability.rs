@@ -1,4 +1,4 @@
-//! A crash is judged by the durability that a replica really had.
+//! Crash handling depends on the durability that a replica actually had.
 
 use super::follower::{answer, asked, ends, follower_with, placed, quiet, records, take};
 use super::leader::{all, fetch, fetched, leader, send_record};

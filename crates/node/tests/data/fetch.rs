@@ -215,7 +215,7 @@ fn a_partition_named_very_often_is_answered_once() {
     let often: Vec<_> = std::iter::repeat_n((0, 0), 100_000).collect();
     let request = FetchRequest { max_wait_ms: 0, ..fetch_request(&often) };
     assert_eq!(partitions(&broker.ask(V, &request)).len(), 1);
-    // And where it waits, it is woken and goes like any other.
+    // If such a fetch waits, it is woken and removed like any other.
     broker.send(V, &fetch_request(&[(0, 0), (0, 0)]));
     broker.pass(500);
     assert!(broker.answer::<FetchRequest>(V).is_some());

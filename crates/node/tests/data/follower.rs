@@ -19,7 +19,7 @@ pub(super) fn follower() -> Broker {
     follower_with(Vec::new(), &[])
 }
 
-/// The same with settings of the broker and configs of the topic.
+/// Like `follower`, with broker settings and topic configs.
 pub(super) fn follower_with(
     settings: Vec<(&'static str, &'static str)>,
     configs: &[(&str, &str)],
@@ -34,7 +34,7 @@ pub(super) fn partition(broker: &Broker) -> Arc<Partition> {
     Arc::clone(broker.node.view().partitions.values().next().expect("one is held here"))
 }
 
-/// The log's end, and the end of what is committed.
+/// The log end and the high watermark.
 pub(super) fn ends(broker: &Broker) -> (i64, i64) {
     let ends = partition(broker).status().ends.expect("the log is open");
     (ends.log_end.0, ends.high_watermark.0)
@@ -95,7 +95,7 @@ fn a_follower_appends_what_the_leader_sends() {
     assert_eq!(ends(&broker), (1, 0));
     let second = take(&mut broker, PeerConnection::Records);
     assert_eq!((asked(&second).fetch_offset, asked(&second).last_fetched_epoch), (1, 0));
-    // The leader holds the second fetch, and learns of the sync all the same.
+    // The leader delays the second fetch, but still learns of the sync.
     let report = take(&mut broker, PeerConnection::Reports);
     assert_eq!((fetch_of(&report).max_wait_ms, asked(&report).partition_max_bytes), (0, 0));
     answer(&mut broker, &report, PartitionData { high_watermark: 1, ..quiet() });
@@ -305,7 +305,7 @@ fn the_cuts_of_one_answer_share_their_syncs_and_survive_a_power_cut() {
     assert_eq!(ends.collect::<Vec<_>>(), [Some(EndOffset(1)); 100]);
 }
 
-/// Seed 10105 of three machines: the leader had lost its power, and the connection for reports did not know.
+/// Simulation seed 10105 with three machines: the leader had lost power, and the connection for reports did not notice.
 #[test]
 fn the_next_fetch_repeats_a_report_that_has_no_answer() {
     let mut broker = follower();

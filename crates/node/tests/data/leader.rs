@@ -29,7 +29,7 @@ pub(super) fn leader(configs: &[(&str, &str)]) -> Broker {
     leader_with(Vec::new(), configs)
 }
 
-/// The same for a broker with settings.
+/// Like `leader`, with broker settings.
 pub(super) fn leader_with(
     settings: Vec<(&'static str, &'static str)>,
     configs: &[(&str, &str)],
@@ -45,7 +45,7 @@ fn leader_on(options: Options, configs: &[(&str, &str)]) -> Broker {
     broker
 }
 
-/// How far a follower holds the log.
+/// A follower's position in the log.
 #[derive(Clone, Copy)]
 pub(super) struct Holds {
     log_start: i64,
@@ -55,12 +55,12 @@ pub(super) struct Holds {
     epoch: i32,
 }
 
-/// Everything before `end`, synced.
+/// A follower that has synced all records before `end`.
 pub(super) fn all(end: i64) -> Holds {
     Holds { log_start: 0, log_end: end, durable_end: end, epoch: if end > 0 { 0 } else { -1 } }
 }
 
-/// A follower's fetch that waits for news.
+/// A follower's fetch that waits for an update.
 pub(super) fn fetch(broker: &Broker, replica: i32, holds: Holds) -> FetchRequest {
     let mut partition = FetchPartition {
         current_leader_epoch: 0,
@@ -119,7 +119,7 @@ fn records_are_committed_once_all_followers_have_synced_them() {
     fetched(&mut broker, 2, all(1));
     fetched(&mut broker, 3, Holds { durable_end: 0, ..all(1) });
     assert_eq!(answer_to(&mut broker, producer), None, "broker 3 has not synced it");
-    // A report: nothing is to be read.
+    // A position report, which reads no records.
     let report = FetchRequest { max_wait_ms: 0, max_bytes: 0, ..fetch(&broker, 3, all(1)) };
     let response = broker.ask(V, &report);
     assert_eq!(partitions(&response)[0].high_watermark, 1);
@@ -158,7 +158,7 @@ fn a_fetch_that_waited_tells_nothing_old() {
     let report = FetchRequest { max_wait_ms: 0, max_bytes: 0, ..fetch(&broker, 2, all(1)) };
     broker.ask_on(reports, V, &report);
     assert_eq!(answer_to(&mut broker, producer), Some((ErrorCode::None, 0)));
-    // The parked fetch is answered, and what it said does not undo the report.
+    // The parked fetch is answered, and its older position does not undo the report.
     let producer = send_record(&mut broker, "b");
     assert!(broker.answer::<FetchRequest>(V).is_some());
     for replica in [2, 3] {
@@ -173,7 +173,7 @@ pub(super) fn in_sync(broker: &Broker) -> Vec<i32> {
     partition.isr.iter().map(|id| id.0).collect()
 }
 
-/// Seconds pass in which these followers, which have everything before `end`, fetch.
+/// Advances time by `seconds`, while these followers fetch with all records before `end`.
 pub(super) fn pass(broker: &mut Broker, seconds: usize, followers: &[i32], end: i64) {
     for _ in 0..seconds {
         broker.pass(1_000);
@@ -204,7 +204,7 @@ fn a_silent_follower_leaves_and_joins_when_it_is_back() {
 #[test]
 fn a_silent_follower_of_an_idle_partition_leaves_too() {
     let mut broker = leader(&[]);
-    // Their sessions keep quiet followers in sync, and do not use the partition.
+    // Incremental fetches keep idle followers in sync without making the partition busy.
     let mut sessions = [2, 3].map(|replica| {
         let request = fetch(&broker, replica, all(0));
         let request = FetchRequest { max_wait_ms: 0, session_epoch: 0, ..request };
@@ -553,8 +553,8 @@ fn a_consumer_whose_last_record_is_of_an_unknown_epoch_is_out_of_range() {
     assert_eq!(partitions(&response)[0].error_code, ErrorCode::OffsetOutOfRange.code());
 }
 
-/// The errors for clients that have read further than the log reaches: of a fetch, a fetch behind a record of a later
-/// epoch, the question where that epoch ends, and a deletion.
+/// The errors for clients that are beyond the log end: for a fetch, a fetch after a record of a later epoch, an
+/// OffsetForLeaderEpoch for that epoch, and a deletion.
 fn errors_beyond_the_log(broker: &mut Broker) -> [i16; 4] {
     let beyond = fetch_request(&[(0, 5)]);
     let mut later = fetch_request(&[(0, 0)]);

@@ -1,5 +1,4 @@
-//! What becomes of partitions apart from requests: deletion beside a sync, a name used again, a
-//! folder that fails, a clean stop.
+//! The lifecycle of partitions: deletion during a sync, a reused name, a failing log directory and a clean stop.
 
 use super::{batch, broker_with_topic, create, outcomes, produce_request};
 use crate::support::{Broker, produce};
@@ -13,10 +12,10 @@ use headwater_types::{ErrorCode, LeaderEpoch};
 use std::path::Path;
 use std::sync::Arc;
 
-/// What proves a clean stop.
+/// The clean shutdown marker.
 const CLEAN_STOP: &str = ".kafka_cleanshutdown";
 
-/// The names in the first log folder that begin with this.
+/// The entries of the first log directory whose names begin with `prefix`.
 fn names(broker: &Broker, prefix: &str) -> Vec<String> {
     let entries = broker.disk.list(Path::new("/logs-0")).expect("the log folder");
     entries.into_iter().map(|entry| entry.name).filter(|name| name.starts_with(prefix)).collect()
@@ -38,7 +37,7 @@ fn produced(broker: &mut Broker) -> Option<ErrorCode> {
 fn a_broker_that_is_dropped_frees_what_was_not_synced() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
-    // One sync is under way, and somebody waits for the next.
+    // One sync is in flight, and a produce waits for the next.
     produce_to(&mut broker, "t");
     produce_to(&mut broker, "t");
     let folder = Arc::downgrade(&broker.node.folders()[0]);
@@ -113,7 +112,7 @@ fn whoever_is_dirty_when_a_sync_fails_is_told() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     produce_to(&mut broker, "t");
-    // Behind the sync under way, in another partition.
+    // A produce to another partition, which the sync in flight does not cover.
     broker.send(9, &produce_request(-1, vec![(1, batch(&broker, &["b"], None))]));
     broker.fail_syncs(true);
     broker.hold_disk(false);
@@ -128,7 +127,7 @@ fn a_log_that_fails_before_its_sync_begins_keeps_nobody_waiting() {
     create(&mut broker, "u", 1, &[]);
     broker.hold_disk(true);
     produce_to(&mut broker, "t");
-    // This one waits for the sync after the one under way.
+    // This produce waits for the sync after the one in flight.
     produce_to(&mut broker, "u");
     broker.disk.plan_failures(|plan| {
         plan.by_kind.insert(OperationKind::Write, std::io::ErrorKind::Other);
@@ -155,7 +154,7 @@ fn there_is_no_proof_of_a_clean_stop_after_a_failed_sync() {
     broker.fail_syncs(true);
     produce_to(&mut broker, "t");
     assert_eq!(produced(&mut broker), Some(ErrorCode::KafkaStorageError));
-    // What the disk says now means nothing.
+    // A later successful sync proves nothing.
     broker.fail_syncs(false);
     broker.node.close().expect_err("not clean");
     assert!(names(&broker, CLEAN_STOP).is_empty());
@@ -217,7 +216,7 @@ fn the_largest_timestamp_is_not_named_before_it_is_committed() {
             ..ListOffsetsRequest::default()
         };
         broker.send(7, &request);
-        // Longer than anybody waits for a sync.
+        // Longer than the request waits for a sync.
         broker.pass(10_000);
         broker.answer::<ListOffsetsRequest>(7).expect("an answer").topics[0].partitions[0].offset
     };
@@ -282,7 +281,7 @@ fn a_full_folder_is_told_of_once_and_so_is_room_in_it() {
     assert!(problem.contains("t-0"), "{problem}");
 
     fill(&mut broker, false);
-    // One append may find what is left of the room.
+    // One successful append proves nothing, because it may have used the last free space.
     produce(&mut broker, "t", 0, 1);
     assert!(broker.node.take_facts().is_empty());
     broker.pass(10_000);
@@ -298,7 +297,7 @@ fn a_topic_created_anew_on_a_full_disk_works_once_there_is_room() {
     let mut broker = broker_with_topic(&[]);
     produce(&mut broker, "t", 0, 3);
     broker.node.write_checkpoints().expect("written");
-    // The new topic finds what is left of the old one, and takes it away first.
+    // The new topic finds the old one's files, and must remove them first.
     broker.hold_jobs(true);
     broker.delete_topic("t");
     create(&mut broker, "t", 1, &[]);
@@ -309,6 +308,6 @@ fn a_topic_created_anew_on_a_full_disk_works_once_there_is_room() {
     produce_to(&mut broker, "t");
     assert_eq!(produced(&mut broker), Some(ErrorCode::KafkaStorageError));
     broker.disk.plan_failures(|plan| plan.by_kind.clear());
-    // It is tried again.
+    // The broker retries opening the log.
     produce(&mut broker, "t", 0, 1);
 }

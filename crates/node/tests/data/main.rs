@@ -1,4 +1,4 @@
-//! The data path: produce, fetch, offsets, producer ids, and how answers wait and leave.
+//! The data path: produce, fetch, offsets, producer ids, and the timing and order of responses.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
@@ -100,7 +100,7 @@ fn create(broker: &mut Broker, name: &str, partitions: i32, configs: &[(&str, &s
     create_topic(broker, topic);
 }
 
-/// A topic with several replicas a partition.
+/// A topic with several replicas per partition.
 fn create_replicated(broker: &mut Broker, name: &str, partitions: i32, replicas: i16) {
     let topic = CreatableTopic {
         name: name.into(),
@@ -193,7 +193,7 @@ fn fetch_request(partitions: &[(i32, i64)]) -> FetchRequest {
     }
 }
 
-/// What each partition of the response holds, in the response's order.
+/// The data of each partition, in the response's order.
 fn partitions(response: &FetchResponse) -> Vec<&PartitionData> {
     response.responses.iter().flat_map(|topic| &topic.partitions).collect()
 }
@@ -234,7 +234,7 @@ fn latest(partition_index: i32) -> ListOffsetsRequest {
     }
 }
 
-/// The answer to that: code and offset.
+/// The error code and offset in the response to `latest`.
 fn end(broker: &mut Broker) -> Option<(i16, i64)> {
     let response = broker.answer::<ListOffsetsRequest>(7)?;
     let one = &response.topics[0].partitions[0];

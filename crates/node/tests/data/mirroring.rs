@@ -136,7 +136,7 @@ pub(super) fn answer(batches: &[Bytes]) -> MirrorFetched {
     }
 }
 
-/// Hands in an answer of the source, and returns the end of the log.
+/// Applies a response from the source, and returns the log end.
 pub(super) fn copy(broker: &mut Broker, fetched: MirrorFetched) -> Result<i64, MirrorError> {
     let (at, mut out) = (position(broker), Outbox::new());
     let outcome = partition(broker).append_mirrored(&at, fetched, broker.now, &mut out);

@@ -1,4 +1,4 @@
-//! Replicas that change their log folder (KIP-113).
+//! Replicas that move between log directories (KIP-113).
 
 use super::{batch, create, fetch_request, outcomes, partitions, produce_request, values};
 use crate::support::{Broker, Options, produce};
@@ -22,10 +22,10 @@ use headwater_types::{BrokerId, EndOffset, ErrorCode, TopicPartition};
 use std::path::Path;
 use std::sync::Arc;
 
-/// Which of the folders.
+/// The index of a log directory.
 type Number = usize;
 
-/// A broker with three folders and topic `t` of one partition, in segments as small as may be.
+/// A broker with three log directories and topic `t` of one partition, with the smallest allowed segments.
 fn broker() -> Broker {
     let mut broker = Broker::start_with(Options { folders: 3, ..Options::default() });
     create(&mut broker, "t", 1, &[("segment.bytes", "1048576")]);
@@ -36,7 +36,7 @@ fn partition(broker: &Broker) -> Arc<Partition> {
     Arc::clone(broker.node.view().partitions.values().next().expect("one"))
 }
 
-/// Where the replica lies.
+/// The index of the replica's log directory.
 fn place(broker: &Broker) -> Number {
     let path = partition(broker).folder().path().to_owned();
     let mut folders = broker.node.folders().iter();
@@ -48,7 +48,7 @@ fn identity(broker: &Broker) -> LogIdentity {
     LogIdentity { topic: "t".into(), topic_id, partition }
 }
 
-/// A later replica would go to such a folder, and count as damaged there.
+/// Asserts that no other log directory expects the log. A later replica would go there, and count as damaged.
 fn assert_no_other_folder_promises_records(broker: &Broker) {
     let log = identity(broker);
     for (number, folder) in broker.node.folders().iter().enumerate() {
@@ -56,7 +56,7 @@ fn assert_no_other_folder_promises_records(broker: &Broker) {
     }
 }
 
-/// Wishes the replica into a folder.
+/// Requests a move of the replica to a log directory.
 fn wish(broker: &mut Broker, folder: Number) -> ErrorCode {
     wish_for(broker, &format!("/logs-{folder}"), "t", 0)
 }
@@ -79,7 +79,7 @@ pub fn wish_for(broker: &mut Broker, path: &str, topic: &str, partition: i32) ->
     ErrorCode::from_code(response.results[0].partitions[0].error_code).expect("a known code")
 }
 
-/// Folder, bytes, lag and whether it is a copy, of each replica that is told of.
+/// The log directory, size, lag and future flag of each described replica.
 fn described(broker: &mut Broker) -> Vec<(String, i64, i64, bool)> {
     let request = DescribeLogDirsRequest { topics: None, ..DescribeLogDirsRequest::default() };
     let connection = broker.connect();
@@ -94,13 +94,13 @@ fn described(broker: &mut Broker) -> Vec<(String, i64, i64, bool)> {
     told.collect()
 }
 
-/// Names in a folder that belong to the topic.
+/// The entries of a log directory that belong to the topic.
 fn names(disk: &dyn Disk, folder: Number) -> Vec<String> {
     let entries = disk.list(Path::new(&format!("/logs-{folder}"))).expect("a log folder");
     entries.into_iter().map(|entry| entry.name).filter(|name| name.starts_with("t-")).collect()
 }
 
-/// All values, by one fetch after the other.
+/// Reads all values with consecutive fetches.
 fn all(broker: &mut Broker) -> Vec<String> {
     let mut all = Vec::new();
     loop {
@@ -129,7 +129,7 @@ fn numbers(range: std::ops::Range<i64>) -> Vec<String> {
     range.map(|n| n.to_string()).collect()
 }
 
-/// A value of which a step of a move takes fewer than twelve.
+/// A value so large that one step of a move copies fewer than twelve.
 fn big(number: i64) -> String {
     format!("{number} {}", "x".repeat(900_000))
 }
@@ -160,7 +160,7 @@ fn a_replica_moves_with_all_it_holds() {
     assert!(matches!(&facts[..], [Fact::ReplicaMoved { .. }]), "{facts:?}");
     assert_eq!(described(&mut broker).len(), 1);
 
-    // The metadata learns of it, and a start finds it there.
+    // The metadata learns of the move, and a restart finds the replica there.
     broker.tick();
     let id = broker.node.folders()[to].id();
     let key = partition(&broker).id();
@@ -176,7 +176,7 @@ fn a_replica_moves_with_all_it_holds() {
 fn what_is_not_there_yet_is_told_of_and_comes_along() {
     let mut broker = broker();
     let (from, to) = (place(&broker), (place(&broker) + 1) % 3);
-    // More than one step takes.
+    // More data than one step copies.
     for number in 0..12 {
         append(&mut broker, &big(number), number);
     }
@@ -212,7 +212,7 @@ fn a_sync_under_way_is_waited_for() {
     };
     ask(&mut broker, "3");
     assert_eq!(wish(&mut broker, to), ErrorCode::None);
-    // While it waits, more comes.
+    // Another record arrives while the move waits.
     ask(&mut broker, "4");
     assert_ne!(place(&broker), to);
     broker.hold_disk(false);
@@ -295,7 +295,7 @@ fn delete_before(broker: &mut Broker, offset: i64) {
 
 #[test]
 fn the_first_offset_moves_along() {
-    // In the middle of a batch, between batches, everything.
+    // Delete up to the middle of a batch, up to a batch boundary, and everything.
     for offset in [1, 3, 6] {
         let mut broker = broker();
         let to = (place(&broker) + 1) % 3;
@@ -325,7 +325,7 @@ fn what_is_deleted_on_the_way_is_not_taken_along() {
         broker.hold_tasks(true);
         assert_eq!(wish(&mut broker, to), ErrorCode::None);
         broker.do_one_task();
-        // Also what the copy has not come to yet.
+        // This also deletes records that are not copied yet.
         delete_before(&mut broker, 12 - rest);
         broker.hold_tasks(false);
         assert_eq!(place(&broker), to);
@@ -483,7 +483,7 @@ fn a_stop_puts_an_unfinished_copy_away() {
     assert_eq!(all(&mut broker).len(), 12);
 }
 
-/// Fates to try where so many effects are pending.
+/// The combinations of kept and lost disk effects to try when `pending` of them are unsynced.
 fn choices(pending: usize) -> Vec<Vec<Fate>> {
     let mut choices = vec![vec![Fate::Kept; pending], vec![Fate::Lost; pending]];
     for one in 0..pending {
@@ -492,7 +492,7 @@ fn choices(pending: usize) -> Vec<Vec<Fate>> {
         };
         choices.push(but(Fate::Lost, Fate::Kept));
         choices.push(but(Fate::Kept, Fate::Lost));
-        // All up to it.
+        // Keep all effects up to this one.
         choices
             .push((0..pending).map(|at| if at <= one { Fate::Kept } else { Fate::Lost }).collect());
     }
@@ -577,7 +577,7 @@ fn a_move_that_fails_anywhere_loses_nothing() {
             let connection = broker.connect();
             outcomes(&broker.ask_on(connection, 9, &request))[0].1 == ErrorCode::None
         };
-        // Of two at once, so that it stands in the journal.
+        // Write to two partitions at once, so that the record goes into the journal.
         assert!(both(&mut broker, "0"));
         acknowledged.push(String::from("0"));
         let next = broker.disk.operations();
@@ -604,7 +604,7 @@ fn a_move_that_fails_anywhere_loses_nothing() {
     assert!(failed > 20, "{failed}");
 }
 
-/// A partition that lies in the folder of the first one.
+/// A partition in the same log directory as the first one.
 fn beside(broker: &Broker) -> i32 {
     let view = broker.node.view();
     let folder = partition(broker).folder();
@@ -675,7 +675,7 @@ fn a_promise_without_files_does_not_outrank_a_replica_that_has_lost_its_topic_id
     assert_eq!((place(&broker), all(&mut broker)), (to, numbers(0..3)));
 }
 
-/// Puts a partition's folder without a topic id into a log folder.
+/// Puts a partition directory without a topic id into a log directory.
 fn leave_files_in(broker: &Broker, folder: Number) {
     let path = Path::new(&format!("/logs-{folder}")).join("t-0");
     broker.disk.create_folder(&path).expect("created");

@@ -12,7 +12,7 @@ use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_types::ErrorCode;
 use std::path::Path;
 
-/// Longer than anybody waits for a log to be opened.
+/// The time after which a request stops waiting for a log to open.
 const TOO_LONG_MS: u64 = 15_000;
 
 /// A broker that was killed, with three records in each of the two partitions of `t`; no log is open
@@ -206,7 +206,7 @@ fn retention_opens_what_nobody_has_touched() {
 #[test]
 fn a_log_that_finds_no_room_to_be_opened_is_tried_again() {
     let mut broker = killed();
-    // What a crash left torn is cut, and that it was is made durable.
+    // Recovery truncates a torn tail, and must write to make that durable.
     let log = Path::new("/logs-0/t-0/00000000000000000000.log");
     let file = broker.disk.open(log, OpenMode::ReadWrite).expect("there");
     file.write_at(&[&[9; 10]], file.length().expect("known")).expect("written");

@@ -1,4 +1,4 @@
-//! Produce: what is appended, what is refused, and when the answer leaves.
+//! Produce: which batches are appended or rejected, and when the response is sent.
 
 use super::{
     batch, broker_with_topic, create, create_replicated, fetch_request, outcomes, partitions,
@@ -279,7 +279,7 @@ fn a_replica_that_joins_after_the_timeout_is_not_waited_for() {
     assert_eq!(outcomes(&response), [(led.0, ErrorCode::RequestTimedOut, -1)]);
 }
 
-/// Has the controller take these replicas of a partition of topic `t` for those in sync.
+/// Makes the controller set the ISR of a partition of topic `t`.
 pub(super) fn set_in_sync(broker: &mut Broker, index: PartitionIndex, in_sync: &[i32]) {
     let topic = Arc::clone(broker.image.topic_named("t").expect("created"));
     let partition = topic.partition(index).expect("created");
@@ -334,7 +334,7 @@ fn no_more_replicas_are_asked_for_than_there_are() {
 
 #[test]
 fn zstd_needs_version_7() {
-    // The records may be none, so that no codec is needed.
+    // Only the header is validated, so the records need not really be compressed.
     let mut broker = broker_with_topic(&[("record.validation", "header")]);
     let mut packed =
         BytesMut::from(&batch(&broker, &["a"], None).into_memory().expect("memory")[..]);

@@ -1,4 +1,4 @@
-//! ACLs on the way of records: nothing is opened for a stranger, and a change applies at once.
+//! ACLs on the data path: no log is opened for an unauthorized client, and a change applies at once.
 
 use super::leader::{all, fetch, leader_with, send_record};
 use super::{batch, create, fetch_request, latest, outcomes, partitions, produce_request, values};
@@ -67,7 +67,7 @@ fn no_log_is_opened_for_a_sender_without_the_right() {
     assert_eq!((errors, broker.tasks_held()), ([DENIED; 6], 0));
     assert_eq!(broker.node.denied_accesses().total(), 6, "each request is audited once");
 
-    // The right is lost while the write waits for the log.
+    // The permission is revoked while the write waits for the log.
     broker.grant(ALICE, Operation::Write, TOPIC);
     broker.send_on(alice, 9, &write);
     broker.revoke_all(ALICE);

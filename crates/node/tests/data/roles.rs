@@ -1,4 +1,4 @@
-//! What a partition keeps from one role to the next.
+//! The state that a partition keeps when its role changes.
 
 use super::produce::set_in_sync;
 use super::{batch, broker_with_topic, create_replicated, outcomes, produce_request};
@@ -16,7 +16,7 @@ fn partition(broker: &Broker) -> Arc<Partition> {
     Arc::clone(broker.node.view().partitions.values().next().expect("one is held here"))
 }
 
-/// Everything before it is committed, as far as the partition knows.
+/// The high watermark that the partition knows.
 fn high_watermark(broker: &Broker) -> EndOffset {
     partition(broker).status().ends.expect("the log is open").high_watermark
 }
@@ -74,7 +74,7 @@ fn a_producer_that_is_woken_too_early_goes_on_waiting() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     broker.send(9, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));
-    // The partition is led here again before the request looks, and its record is still to be synced.
+    // This broker leads again before the request resumes, and the record is not synced yet.
     broker.commands_at_once(&[Command::FenceBroker(ME), Command::UnfenceBroker(ME)]);
     assert!(broker.answer::<ProduceRequest>(9).is_none());
     broker.hold_disk(false);

@@ -50,7 +50,7 @@ fn lookup(broker: &Broker) -> Option<Lookup> {
     broker.node.known_schemas().next_lookup()
 }
 
-/// Answers all questions, and gives their number.
+/// Answers all lookups, and returns their number.
 fn answer(broker: &mut Broker, registry: impl Fn(SchemaId) -> Option<bool>) -> usize {
     let mut count = 0;
     while let Some(lookup) = lookup(broker) {
@@ -164,7 +164,7 @@ fn an_id_passes_as_soon_as_it_is_registered() {
     let mut broker = validating(&[]);
     broker.send(V, &request(&[TWO]));
     let early = lookup(&broker).expect("a question");
-    // This producer has registered the schema after the question went out.
+    // This producer has registered the schema after the lookup began.
     let other = broker.connect();
     broker.send_on(other, V, &request(&[TWO]));
     broker.registry_answers(early, Some(false));
@@ -227,7 +227,7 @@ fn a_deleted_id_stops_passing_after_a_minute() {
 #[test]
 fn payloads_that_look_like_many_ids_cost_few_lookups() {
     let mut broker = validating(&[]);
-    // Eight questions are open at a time, so the first answer makes room for a ninth.
+    // Eight lookups are pending at a time, so the first result makes room for a ninth.
     for (count, lookups_max) in [(1_000, 9), (1_001, 0)] {
         let ids: Vec<_> = (0..count).map(|id: u64| (id << 24).to_be_bytes()).collect();
         broker.send(V, &request(&ids.iter().map(|id| Some(&id[..])).collect::<Vec<_>>()));

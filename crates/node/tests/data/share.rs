@@ -72,7 +72,7 @@ fn enable(broker: &mut Broker) {
         coordinator_keys: keys.collect(),
         ..Default::default()
     };
-    // The first one has the topic created.
+    // The first request triggers the topic's creation.
     broker.ask(6, &request);
     assert_eq!(broker.ask(6, &request).coordinators[0].node_id, ME.0);
     (0..2).for_each(|partition| reset(broker, partition, 1, -1));

@@ -1,4 +1,4 @@
-//! The share coordinator's topic and APIs, and the persister's way to another broker.
+//! The share coordinator's topic and APIs, and the persister's requests to another broker.
 
 use super::busy::small;
 use super::transactions::code;
@@ -33,7 +33,7 @@ fn started() -> (Broker, TopicId) {
     (broker, id)
 }
 
-/// The same, and broker 2 is the share coordinator.
+/// Like `started`, with broker 2 as the share coordinator.
 fn with_remote_coordinator() -> (Broker, TopicId) {
     let (mut broker, id) = started();
     broker.register(BrokerId(2), vec![Uuid([102; 16])]);
@@ -128,7 +128,7 @@ fn reset_outcome(broker: &mut Broker) -> Option<ErrorCode> {
     Some(code(codes.find(|code| *code != 0).unwrap_or(0)))
 }
 
-/// Takes the one request that is under way, and checks its partitions.
+/// Takes the only request in flight, and checks its partitions.
 fn sent(broker: &mut Broker, partitions: &[i32]) -> ShareAsk {
     assert_eq!(broker.share_asks.len(), 1, "{:?}", broker.share_asks);
     let ask = broker.share_asks.remove(0);

@@ -9,7 +9,7 @@ use headwater_node::PeerConnection;
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_types::BrokerId;
 
-/// Bytes a second: two batches of one short record.
+/// Bytes per second: two batches of one short record.
 const RATE: &str = "138";
 
 #[test]

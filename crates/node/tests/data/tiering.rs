@@ -51,7 +51,7 @@ pub(super) fn tiered_with(
     (broker, fake, manifest)
 }
 
-/// The error, the log start and the values of the answer to a fetch, if that has come.
+/// The error, the log start and the values of the fetch response, if it has arrived.
 fn fetched(broker: &mut Broker) -> Option<(ErrorCode, i64, String)> {
     let response = broker.answer::<FetchRequest>(12)?;
     let data = partitions(&response)[0];
@@ -64,7 +64,7 @@ fn fetch(broker: &mut Broker, offset: i64) -> Option<(ErrorCode, i64, String)> {
     fetched(broker)
 }
 
-/// The error, the offset and the epoch of the answer to ListOffsets, if that has come.
+/// The error, the offset and the epoch of the ListOffsets response, if it has arrived.
 fn listed(broker: &mut Broker) -> Option<(ErrorCode, i64, i32)> {
     let response = broker.answer::<ListOffsetsRequest>(11)?;
     let one = &response.topics[0].partitions[0];

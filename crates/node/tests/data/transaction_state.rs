@@ -8,7 +8,7 @@ use headwater_protocol::messages::init_producer_id::InitProducerIdRequest;
 use headwater_types::ErrorCode;
 use std::path::PathBuf;
 
-/// The segment that holds the records of the id, and its length.
+/// The segment that holds the transactional id's records, and its length.
 fn segment(broker: &Broker) -> (PathBuf, u64) {
     let is_segment = |(path, length): &(PathBuf, u64)| {
         let name = path.to_string_lossy();
@@ -44,7 +44,7 @@ fn an_id_that_has_lost_its_newest_records_undoes_no_commit_and_works_again() {
     }
     broker.node.close().expect("a clean stop");
     broker.disk.open(&path, OpenMode::ReadWrite).and_then(|file| file.set_length(kept)).unwrap();
-    // Without the journal and the checkpoints nothing tells of the loss, as after a repair.
+    // Without the journal and the checkpoints nothing reveals the loss, as after a repair.
     for (file, _) in broker.disk.files() {
         let is_of_log =
             file.parent() == path.parent() && file.extension().is_some_and(|is| is == "snapshot");

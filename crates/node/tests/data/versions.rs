@@ -1,4 +1,4 @@
-//! What the broker says of itself, and what it does with what it does not know.
+//! The APIs that the broker advertises, and how it handles unknown APIs and versions.
 
 use super::support::Broker;
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;

@@ -1,4 +1,4 @@
-//! Changes of the cluster that come while groups are being asked.
+//! Metadata changes that arrive while a group request is being handled.
 
 use super::{AT_ONCE, code, commit, coordinator_with, creating};
 use crate::support::{Broker, ME, Options};
@@ -10,10 +10,10 @@ use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbe
 use headwater_types::ErrorCode;
 use std::sync::{Arc, Mutex, mpsc};
 
-/// Something that happens on another thread, after a request was taken up.
+/// An action of another thread while a request is being handled.
 type Meanwhile = Box<dyn FnOnce() + Send>;
 
-/// Allows everything, and has something else happen first.
+/// Allows everything, but first runs the stored action.
 #[derive(Default)]
 struct Interrupting(Mutex<Option<Meanwhile>>);
 
@@ -64,13 +64,13 @@ fn a_topic_that_appears_while_a_heartbeat_is_on_its_way_is_not_missed() {
     };
     *authorizer.0.lock().expect("no panic before") = Some(Box::new(meanwhile));
     assert_eq!(broker.ask(1, &alive(1)).error_code, 0);
-    // Targets are made once a second at most.
+    // Target assignments are computed at most once a second.
     broker.pass(1_000);
     let told = broker.ask(1, &alive(1));
     assert_eq!((told.error_code, told.member_epoch), (0, 2), "the new topic is shared out");
 }
 
-/// Interrupts only a question about a topic. A group asks it under its own lock, when it resolves a pattern.
+/// Interrupts only the authorization of a topic. A group checks that under its own lock, when it resolves a pattern.
 #[derive(Default)]
 struct InterruptingGroups(Interrupting);
 

@@ -1,4 +1,4 @@
-//! FindCoordinator, and the topic that it brings into being.
+//! FindCoordinator, and the internal topic that it creates.
 
 use super::{code, coordinator_with, look_for};
 use crate::support::{Broker, ME, Options};
@@ -93,7 +93,7 @@ fn a_controller_that_is_silent_is_not_waited_for_without_end() {
     assert_eq!(code(answer.coordinators[0].error_code), ErrorCode::CoordinatorNotAvailable);
 }
 
-/// Seed 10034 of three machines: a coordinator with a full disk had handed over, and kept its members.
+/// Simulation seed 10034 with three machines: a coordinator with a full disk had handed over, but kept its members.
 #[test]
 fn a_coordinator_that_has_missed_a_decision_sends_its_members_away() {
     #[derive(Default)]

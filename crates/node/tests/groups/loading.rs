@@ -1,4 +1,4 @@
-//! Groups come and go with the leadership of their partition, and with what its log holds.
+//! Groups are loaded from their partition's log and unloaded as its leadership changes.
 
 use super::{
     code, commit, committed, committed_at_first, committing, coordinator, coordinator_with, create,
@@ -24,7 +24,7 @@ fn what_was_answered_survives_a_crash_that_loses_all_that_was_not_synced() {
     commit(&mut broker, "other", "t", 6);
     broker.restart(broker.disk.crash(|_| Fate::Lost));
     assert_eq!(committed(&mut broker, "other", "t"), Ok(6));
-    // A member that was there goes on in its generation.
+    // An existing member continues in its generation.
     let heartbeat = HeartbeatRequest {
         group_id: "g".into(),
         generation_id: joined.generation_id,
@@ -104,17 +104,17 @@ fn who_waits_is_sent_away_when_the_topic_goes() {
     let request: SyncGroupRequest = syncing("g", &first, Vec::new());
     assert_eq!(code(broker.ask(3, &request).error_code), ErrorCode::NotCoordinator);
     assert_eq!(committed_at_first(&mut broker, "g", "t"), Err(ErrorCode::NotCoordinator));
-    // And begins anew with a new topic.
+    // With a new offsets topic the group starts over.
     super::look_for(&mut broker, "g");
     assert_eq!(committed(&mut broker, "g", "t"), Ok(-1));
 }
 
-/// The log of a group's partition, where the broker has fifty.
+/// The first segment of one of the fifty partitions of the offsets topic.
 fn log_of(partition: i32) -> PathBuf {
     format!("/logs-0/__consumer_offsets-{partition}/00000000000000000000.log").into()
 }
 
-/// Where `g0` and `g1` are kept, as Apache Kafka has it.
+/// The offsets partition of group `g0`, as in Apache Kafka.
 const G0: i32 = 41;
 
 fn damage(broker: &Broker) {
@@ -146,7 +146,7 @@ fn a_damaged_log_costs_its_own_groups_and_nobody_elses() {
 fn a_log_that_cannot_be_read_for_a_while_costs_its_groups_no_longer_than_that() {
     let mut broker = coordinator();
     commit(&mut broker, "g", "t", 5);
-    // Nothing of it is in memory then.
+    // After the restart, none of the log is in memory.
     broker.kill_and_restart();
     assert_eq!(committed(&mut broker, "g", "t"), Ok(5));
     broker.command(Command::FenceBroker(BrokerId(1)));
@@ -184,7 +184,7 @@ fn a_log_without_room_refuses_and_serves_again_later() {
 fn groups_without_records_follow_their_partition_to_another_folder() {
     let settings = vec![("offsets.topic.num.partitions", "1")];
     let mut broker = coordinator_with(Options { settings, folders: 2, ..Options::default() });
-    // One of them is where it lies.
+    // The partition is already in one of the two log directories.
     for (path, other_topic) in [("/logs-0", "one"), ("/logs-1", "two")] {
         let offsets = AlterReplicaLogDirTopic {
             name: "__consumer_offsets".into(),
@@ -196,7 +196,7 @@ fn groups_without_records_follow_their_partition_to_another_folder() {
         let moved =
             broker.ask(2, &AlterReplicaLogDirsRequest { dirs: vec![to], ..Default::default() });
         assert_eq!(code(moved.results[0].partitions[0].error_code), ErrorCode::None);
-        // Groups hear of that.
+        // Creating a topic notifies the groups.
         create(&mut broker, other_topic, 1);
         assert_eq!(committed(&mut broker, "g", "t"), Ok(-1));
     }

@@ -1,5 +1,4 @@
-//! The broker as a coordinator of groups: from the first look for a coordinator to offsets that
-//! survive a crash.
+//! The broker as a group coordinator: from the first FindCoordinator to offsets that survive a crash.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
@@ -54,7 +53,7 @@ fn creating(name: &str, partitions: i32) -> Command {
     Command::CreateTopics(CreateTopics { topics: vec![topic], validate_only: false })
 }
 
-/// Looks for the coordinator of a group; the error that comes.
+/// Sends FindCoordinator for a group, and returns the error code.
 fn look_for(broker: &mut Broker, group: &str) -> ErrorCode {
     let request =
         FindCoordinatorRequest { coordinator_keys: vec![group.into()], ..Default::default() };
@@ -65,7 +64,7 @@ fn code(number: i16) -> ErrorCode {
     ErrorCode::from_code(number).expect("a code of Kafka's")
 }
 
-/// A wish to be in a group.
+/// A JoinGroup request.
 fn joining(group: &str, member: &str) -> JoinGroupRequest {
     let protocol = JoinGroupRequestProtocol {
         name: "range".into(),
@@ -113,7 +112,7 @@ fn syncing(
     }
 }
 
-/// A commit of partition 0 of a topic by somebody who is no member.
+/// An offset commit for partition 0 of a topic, from a client that is not a member.
 fn committing(group: &str, topic: &str, offset: i64) -> OffsetCommitRequest {
     let partition = OffsetCommitRequestPartition {
         partition_index: 0,
@@ -149,7 +148,7 @@ fn fetching(group: &str, topic: &str) -> OffsetFetchRequest {
     OffsetFetchRequest { groups: vec![group], ..Default::default() }
 }
 
-/// What a group has committed for partition 0 of a topic; -1 for nothing.
+/// A group's committed offset for partition 0 of a topic, or -1 if there is none.
 fn committed(broker: &mut Broker, group: &str, topic: &str) -> Result<i64, ErrorCode> {
     let answer = broker.ask(8, &fetching(group, topic)).groups.remove(0);
     match code(answer.error_code) {
@@ -158,7 +157,7 @@ fn committed(broker: &mut Broker, group: &str, topic: &str) -> Result<i64, Error
     }
 }
 
-/// The same by version 1 of OffsetFetch, which cannot say what is wrong with a group as a whole.
+/// Like `committed`, with OffsetFetch version 1, which has no group-level error code.
 fn committed_at_first(broker: &mut Broker, group: &str, topic: &str) -> Result<i64, ErrorCode> {
     let topic = OffsetFetchRequestTopic {
         name: topic.into(),

@@ -1,4 +1,4 @@
-//! Committed offsets by every version that speaks of them.
+//! Committed offsets, in every version of their APIs.
 
 use super::{code, commit, committed, committing, coordinator, create, fetching};
 use headwater_protocol::messages::consumer_group_describe::ConsumerGroupDescribeRequest;

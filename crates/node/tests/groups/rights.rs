@@ -1,4 +1,4 @@
-//! What those are told who may not ask.
+//! The responses of the group APIs to unauthorized clients.
 
 use super::{AT_ONCE, code, committed, committed_at_first, committing, coordinator_with, joining};
 use crate::support::{Broker, Options};
@@ -14,14 +14,14 @@ use headwater_types::ErrorCode;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Denies all that concerns the group `theirs` and the topic `secret`, once it is told to.
+/// Once switched on, denies access to the group `theirs` and the topic `secret`.
 #[derive(Default)]
 struct Denying(AtomicBool);
 
 impl Authorizer for Denying {
     fn authorize(&self, _: &RequestContext, _: Operation, resource: Resource<'_>) -> Verdict {
         let theirs = matches!(resource, Resource::Group("theirs") | Resource::Topic("secret"));
-        // Who may see the cluster may see all groups.
+        // Deny the cluster too, because a client that may describe it may list all groups.
         let denied = theirs || resource == Resource::Cluster;
         if denied && self.0.load(Ordering::Relaxed) { Verdict::Denied } else { Verdict::Allowed }
     }
@@ -117,7 +117,7 @@ fn an_expression_follows_the_acls() {
         ..Default::default()
     };
     let mut assigned = |broker: &mut Broker| {
-        // A group evaluates its expressions at most this often.
+        // A group evaluates its regex subscriptions at most this often.
         broker.pass(10_000);
         let answer = broker.ask_on(alice, 1, &request);
         request.member_epoch = answer.member_epoch;

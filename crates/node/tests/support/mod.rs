@@ -1,5 +1,5 @@
-//! A broker for tests: a real node over a disk in memory, asked through `Worker::handle_frame` like
-//! by a socket, with a stand-in for the controller that decides and applies at once.
+//! A broker for tests: a real node on an in-memory disk. Requests go through `Worker::handle_frame`, as from a socket,
+//! and a fake controller decides and applies commands at once.
 
 #![allow(dead_code, reason = "each test program uses a part of it")]
 
@@ -39,7 +39,7 @@ use std::sync::Arc;
 /// The broker's id.
 pub const ME: BrokerId = BrokerId(1);
 
-/// What the cluster has become, and how that differs from before.
+/// A new metadata image, and its difference from the previous one.
 pub type Change = (Arc<Image>, Delta);
 
 /// How a test's broker differs from the usual one.
@@ -48,13 +48,13 @@ pub struct Options {
     pub settings: Vec<(&'static str, &'static str)>,
     /// The controller's rules for configs.
     pub rules: TableRules,
-    /// How many log folders there are.
+    /// The number of log directories.
     pub folders: u8,
-    /// Who may do what.
+    /// Authorizes requests.
     pub authorizer: Arc<dyn Authorizer>,
-    /// The quorum that it tells of.
+    /// The quorum status that the broker reports.
     pub quorum: Arc<dyn QuorumSource>,
-    /// What is between it and the disk in memory.
+    /// Wraps the in-memory disk.
     pub wrap_disk: Box<dyn FnOnce(MemoryDisk) -> Arc<dyn Disk>>,
 }
 
@@ -77,7 +77,7 @@ pub struct Broker {
     pub worker: Worker,
     pub disk: MemoryDisk,
     pub now: Now,
-    /// What the controller has committed.
+    /// The metadata that the controller has committed.
     pub image: Image,
     /// Whether the controller answers.
     pub controller_answers: bool,
@@ -86,29 +86,29 @@ pub struct Broker {
     policy: Policy,
     connection: ConnectionId,
     requests: i32,
-    /// Requests that have come and whose turn has not, in order.
+    /// Requests that have arrived but may not begin yet, in order.
     waiting_frames: VecDeque<(ConnectionId, Bytes)>,
     ids_drawn: u8,
-    /// Whether what was submitted to the disk stays undone.
+    /// Whether the disk's submitted tasks are paused.
     disk_held: bool,
-    /// Jobs that stay undone, while they are held.
+    /// The queued jobs, while jobs are paused.
     jobs_held: Option<Vec<Task>>,
-    /// Tasks that stay undone, while they are held.
+    /// The queued tasks, while tasks are paused.
     tasks_held: Option<Vec<Task>>,
     /// The work that the node has scheduled.
     appointments: BTreeSet<(u64, Due)>,
-    /// Wishes for in-sync sets that came while the controller did not answer.
+    /// ISR changes that were proposed while the controller did not respond.
     pub in_sync_asked: Vec<AlterPartition>,
     /// Requests for other brokers, which the test answers.
     pub asks: Vec<Ask>,
-    /// The same for share groups.
+    /// Share group requests for other brokers, which the test answers.
     pub share_asks: Vec<ShareAsk>,
     folders: u8,
     out: Outbox,
 }
 
 impl Broker {
-    /// The usual one.
+    /// Starts a broker with the default options.
     pub fn start() -> Self {
         Self::start_with(Options::default())
     }
@@ -173,10 +173,10 @@ impl Broker {
         broker
     }
 
-    /// Makes a broker known to the cluster.
+    /// Registers a broker with the cluster.
     pub fn register(&mut self, broker: BrokerId, log_dirs: Vec<DirectoryId>) {
         if broker == ME {
-            // The node is to know this run of itself.
+            // Tell the node its own incarnation id.
             start::registration(&self.node, Vec::new(), incarnation(ME));
         }
         self.command(Command::RegisterBroker(RegisterBroker {
@@ -196,7 +196,7 @@ impl Broker {
         }));
     }
 
-    /// Has the broker start again with what a crash has left on the disk, or a stop before.
+    /// Restarts the broker on a disk that a crash or a stop has left.
     pub fn restart(&mut self, disk: MemoryDisk) {
         self.node = Arc::new(Node::new(NodeStart {
             me: ME,
@@ -211,26 +211,26 @@ impl Broker {
         self.appointments.clear();
         self.waiting_frames.clear();
         self.connection = self.connect();
-        // The image names the same run still, as if it had registered again.
+        // The image still has the same incarnation, as if the broker had registered again.
         start::registration(&self.node, Vec::new(), incarnation(ME));
         let whole = delta(&Image::default(), &self.image);
         self.node.apply_image(Arc::new(self.image.clone()), &whole, &mut self.out);
         self.settle();
     }
 
-    /// The broker is killed and starts again; what it wrote is there.
+    /// Kills and restarts the broker. All its writes survive.
     pub fn kill_and_restart(&mut self) {
         self.restart(self.disk.crash(|_| Fate::Kept));
     }
 
-    /// Has the controller decide a command.
+    /// Runs a command on the controller.
     pub fn command(&mut self, command: Command) -> CommandReply {
         let outcome = self.decide(&command);
         self.settle();
         outcome.expect("the command is fine")
     }
 
-    /// Has the controller decide several commands. The node learns of all of them before any request is resumed.
+    /// Runs several commands on the controller. The node learns of all of them before any request is resumed.
     pub fn commands_at_once(&mut self, commands: &[Command]) {
         for command in commands {
             self.decide(command).expect("the command is fine");
@@ -238,13 +238,13 @@ impl Broker {
         self.settle();
     }
 
-    /// Asks and expects an answer at once (the controller's and the disk's part done).
+    /// Sends a request, lets the controller and the disk do their work, and returns the response.
     pub fn ask<R: Request + 'static>(&mut self, version: i16, request: &R) -> R::Response {
         self.send(version, request);
         self.answer::<R>(version).expect("an answer")
     }
 
-    /// Sends a request and lets the world do its part.
+    /// Sends a request and carries out its effects.
     pub fn send<R: Request + 'static>(&mut self, version: i16, request: &R) {
         self.send_on(self.connection, version, request);
     }
@@ -259,7 +259,7 @@ impl Broker {
         self.try_send_on(connection, version, request).expect("the connection stays");
     }
 
-    /// Sends a request that may cost the connection.
+    /// Sends a request that may close the connection.
     pub fn try_send<R: Request + 'static>(
         &mut self,
         version: i16,
@@ -282,12 +282,12 @@ impl Broker {
         self.handle(connection, frame)
     }
 
-    /// Sends a header with a body that nobody has checked.
+    /// Sends a request header with arbitrary bytes as the body.
     pub fn send_raw(&mut self, key: i16, version: i16, body: &[u8]) {
         self.try_send_raw(key, version, body).expect("the connection stays");
     }
 
-    /// As [`Broker::send_raw`], where it may cost the connection.
+    /// Like [`Broker::send_raw`], for a request that may close the connection.
     pub fn try_send_raw(&mut self, key: i16, version: i16, body: &[u8]) -> Result<(), FrameError> {
         let mut frame = BytesMut::new();
         frame.extend_from_slice(&key.to_be_bytes());
@@ -299,7 +299,7 @@ impl Broker {
         self.handle(self.connection, frame.freeze())
     }
 
-    /// Hands a request in, now or when its turn comes.
+    /// Submits a request now, or queues it until it may begin.
     fn handle(&mut self, connection: ConnectionId, frame: Bytes) -> Result<(), FrameError> {
         let is_behind = self.waiting_frames.iter().any(|(other, _)| *other == connection);
         if is_behind || !self.may_begin(connection, &frame) {
@@ -316,7 +316,7 @@ impl Broker {
         self.worker.connection(connection).expect("connected").may_begin(frame)
     }
 
-    /// Hands in a request whose turn has come; false where there is none.
+    /// Submits a queued request that may begin now. Returns false if there is none.
     fn begin_waiting(&mut self) -> bool {
         let mut seen = BTreeSet::new();
         let frames = std::mem::take(&mut self.waiting_frames);
@@ -343,14 +343,14 @@ impl Broker {
         self.waiting_frames.len()
     }
 
-    /// A client goes.
+    /// Closes a client's connection.
     pub fn disconnect(&mut self, connection: ConnectionId) {
         self.waiting_frames.retain(|(other, _)| *other != connection);
         self.worker.disconnect_into(&self.node, connection, &mut self.out);
         self.settle();
     }
 
-    /// Asks on another connection.
+    /// Like `ask`, on another connection.
     pub fn ask_on<R: Request + 'static>(
         &mut self,
         connection: ConnectionId,
@@ -363,13 +363,13 @@ impl Broker {
         response
     }
 
-    /// Keeps syncs from ending, or lets them.
+    /// Pauses or resumes the disk's syncs.
     pub fn hold_disk(&mut self, hold: bool) {
         self.disk_held = hold;
         self.settle();
     }
 
-    /// Has the disk, which is held, do one of the tasks submitted to it; false where there is none.
+    /// Runs one task that was submitted to the paused disk. Returns false if there is none.
     pub fn finish_one_sync(&mut self) -> bool {
         let completion = self.disk.run_submitted();
         let was_there = completion.is_some();
@@ -380,7 +380,7 @@ impl Broker {
         was_there
     }
 
-    /// Keeps jobs undone, or does them.
+    /// Pauses jobs, or resumes them and runs the queued ones.
     pub fn hold_jobs(&mut self, hold: bool) {
         let held = self.jobs_held.take().unwrap_or_default();
         if hold {
@@ -392,7 +392,7 @@ impl Broker {
         }
     }
 
-    /// Keeps tasks of the I/O threads undone, or does them.
+    /// Pauses the tasks of the I/O threads, or resumes them and runs the queued ones.
     pub fn hold_tasks(&mut self, hold: bool) {
         let held = self.tasks_held.take().unwrap_or_default();
         if hold {
@@ -405,7 +405,7 @@ impl Broker {
         self.settle();
     }
 
-    /// Does the first of the tasks that are held.
+    /// Runs the oldest paused task.
     pub fn do_one_task(&mut self) {
         let held = self.tasks_held.as_mut().expect("tasks are held");
         let task = held.remove(0);
@@ -413,7 +413,7 @@ impl Broker {
         self.settle();
     }
 
-    /// Does the first of the tasks that are held on another thread, and `meanwhile` on this one.
+    /// Runs the oldest paused task on another thread, and `meanwhile` on this one.
     pub fn do_one_task_beside(&mut self, meanwhile: impl FnOnce(&mut Self)) {
         let held = self.tasks_held.as_mut().expect("tasks are held");
         let task = held.remove(0);
@@ -432,14 +432,14 @@ impl Broker {
         self.settle();
     }
 
-    /// Does the last of the tasks that are held, before the others.
+    /// Runs the newest paused task, ahead of the others.
     pub fn do_newest_task(&mut self) {
         let task = self.tasks_held.as_mut().and_then(Vec::pop).expect("tasks are held");
         task(&mut self.out);
         self.settle();
     }
 
-    /// Does all tasks that are held at the same time, each on a thread of its own.
+    /// Runs all paused tasks concurrently, each on its own thread.
     pub fn do_tasks_at_once(&mut self) {
         let held = std::mem::take(self.tasks_held.as_mut().expect("tasks are held"));
         let start = std::sync::Barrier::new(held.len());
@@ -459,7 +459,7 @@ impl Broker {
         self.settle();
     }
 
-    /// How many tasks are held.
+    /// The number of paused tasks.
     pub fn tasks_held(&self) -> usize {
         self.tasks_held.as_ref().map_or(0, Vec::len)
     }
@@ -474,7 +474,7 @@ impl Broker {
         });
     }
 
-    /// Has every sync fail from now on, or none.
+    /// Makes every sync fail, or lets them work again.
     pub fn fail_syncs(&mut self, fail: bool) {
         self.disk.plan_failures(|plan| {
             plan.by_kind.clear();
@@ -491,7 +491,7 @@ impl Broker {
         }));
     }
 
-    /// Has every write fail for lack of room from now on, or none.
+    /// Makes every write fail for lack of space, or lets them work again.
     pub fn fill_disk(&mut self, full: bool) {
         self.disk.plan_failures(|plan| {
             plan.by_kind.clear();
@@ -501,12 +501,12 @@ impl Broker {
         });
     }
 
-    /// The next answer, if it is there.
+    /// The next response, if it is ready.
     pub fn answer<R: Request>(&mut self, version: i16) -> Option<R::Response> {
         self.answer_on::<R>(self.connection, version)
     }
 
-    /// The next answer on another connection, if it is there.
+    /// The next response on another connection, if it is ready.
     pub fn answer_on<R: Request>(
         &mut self,
         connection: ConnectionId,
@@ -522,26 +522,26 @@ impl Broker {
         Some(response)
     }
 
-    /// The schema registry answers a question, or fails to.
+    /// Completes a schema registry lookup. `None` makes it fail.
     pub fn registry_answers(&mut self, lookup: Lookup, is_registered: Option<bool>) {
         self.node.known_schemas().answered(lookup, is_registered, self.now, &mut self.out);
         self.settle();
     }
 
-    /// The node is told the time, as once a second.
+    /// Ticks the node, as the shell does once a second.
     pub fn tick(&mut self) {
         self.node.tick(self.now, &mut self.out);
         self.settle();
     }
 
-    /// Somebody wants a topic compacted; gives how many of its partitions will be.
+    /// Requests the compaction of a topic, and returns the number of affected partitions.
     pub fn compact_now(&mut self, topic: &str) -> Result<usize, CompactError> {
         let asked = self.node.compact_now(topic, self.now, &mut self.out);
         self.settle();
         asked
     }
 
-    /// Somebody looks at the metrics.
+    /// Collects the group metrics.
     pub fn group_statuses(&mut self) -> GroupStatuses {
         let statuses = self.node.group_statuses(self.now, &mut self.out);
         self.settle();
@@ -568,13 +568,13 @@ impl Broker {
         self.settle();
     }
 
-    /// The same for a request of share groups.
+    /// Like `answered`, for a share group request.
     pub fn share_answered(&mut self, ask: &ShareAsk, answer: Result<ShareResponse, String>) {
         self.node.share_answered(ask, answer, self.now, &mut self.out);
         self.settle();
     }
 
-    /// The controller answers a wish for in-sync sets, or the answer is lost.
+    /// Delivers the controller's response to a proposed ISR change, or the loss of that response.
     pub fn in_sync_answered(
         &mut self,
         asked: &AlterPartition,
@@ -599,8 +599,8 @@ impl Broker {
         Ok(reply)
     }
 
-    /// Has the controller decide a command of which the node is not told yet. Gives what the cluster
-    /// has become, if it has changed.
+    /// Has the controller decide a command without notifying the node. Returns the new image and its delta, if the
+    /// metadata changed.
     pub fn commit(
         &mut self,
         command: &Command,
@@ -622,7 +622,7 @@ impl Broker {
         Ok((decision.reply, Some((Arc::new(self.image.clone()), delta))))
     }
 
-    /// Does what was asked of the world until nothing is left.
+    /// Carries out the node's effects until none are left.
     fn settle(&mut self) {
         loop {
             self.node.end_round(&mut self.out);
@@ -714,7 +714,7 @@ fn joined(reply: Reply) -> Bytes {
     bytes.freeze()
 }
 
-/// Appends records as a plain producer, in one batch, and gives the batch's size.
+/// Appends one batch as a non-idempotent producer, and returns the batch's size.
 pub fn produce(broker: &mut Broker, topic: &str, partition: i32, records: usize) -> usize {
     append(broker, topic, partition, records, None)
 }

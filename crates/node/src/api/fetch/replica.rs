@@ -1,6 +1,6 @@
-//! The fetch of a follower: it reports how far it holds logs, and gets the records behind that.
+//! A follower's fetch: it reports its log end offsets, and gets the records after them.
 //!
-//! A client that claims to be a replica is refused, and nothing that it says counts.
+//! A client that only claims to be a replica is rejected, and its reported offsets are ignored.
 
 use super::{Refused, WAIT_MAX_MS, partition_data, push};
 use crate::authorizer::{Operation, Resource};
@@ -64,7 +64,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: &FetchRequest) -> Answer<Fetc
     Answer::Later { parked: Box::new(fetch), deadline_ms: Some(call.now.deadline_after(wait_ms)) }
 }
 
-/// The sender, if it is another broker in the run that the cluster knows.
+/// The sender, if it is another broker with its currently registered broker epoch.
 fn sender(call: &Call<'_>, request: &FetchRequest) -> Option<FollowerRun> {
     let id = ReplicaIdentity::read_from(request)?;
     (id.broker != call.node.me() && id.is_registered(&call.view.image)).then(|| FollowerRun {
@@ -74,8 +74,8 @@ fn sender(call: &Call<'_>, request: &FetchRequest) -> Option<FollowerRun> {
     })
 }
 
-/// Kafka's answer to a broker that it does not know as a replica. A real one asks again, because this broker's
-/// metadata may be behind.
+/// Kafka's error for a broker that is not a known replica. A real replica retries, because this broker's metadata may
+/// be behind.
 fn not_a_replica(named: &FetchPartition) -> ErrorCode {
     match LeaderEpoch(named.current_leader_epoch) {
         LeaderEpoch::NONE => ErrorCode::NotLeaderOrFollower,
@@ -83,7 +83,7 @@ fn not_a_replica(named: &FetchPartition) -> ErrorCode {
     }
 }
 
-/// After this answer a follower names all its partitions again, and learns the error of each.
+/// After this response a follower sends a full fetch, and gets the error of each partition.
 fn session_refused() -> FetchResponse {
     FetchResponse {
         error_code: ErrorCode::FetchSessionIdNotFound.code(),
@@ -121,7 +121,7 @@ impl From<PartitionError> for Refused {
     }
 }
 
-/// A fetch on its way to its answer.
+/// A follower fetch whose response is being built.
 struct Fetch {
     session: Arc<ReplicaSession>,
     bytes_max: usize,
@@ -129,7 +129,7 @@ struct Fetch {
 }
 
 impl Fetch {
-    /// Tells a partition the follower's position. An error or a divergence goes into the response.
+    /// Reports the follower's position to a partition. An error or a divergence goes into the response.
     fn report(
         &mut self,
         call: &mut Call<'_>,
@@ -184,7 +184,7 @@ impl Fetch {
         push(&mut self.response.responses, &key, data);
     }
 
-    /// Returns whether the fetch waits now.
+    /// Tries to park the fetch, and returns whether it is parked.
     fn park(&self, call: &mut Call<'_>) -> bool {
         call.ticket().is_some_and(|ticket| self.session.park(ticket))
     }

@@ -19,9 +19,9 @@ pub(super) struct Search {
     pub asked: ListOffsetsPartition,
 }
 
-/// A request with such searches.
+/// A request with pending remote searches.
 pub(super) struct Searching {
-    /// It has a timeout for each pending search.
+    /// The response so far, with a timeout error for each pending search.
     pub response: ListOffsetsResponse,
     pub pending: Vec<Search>,
     pub isolation: Isolation,

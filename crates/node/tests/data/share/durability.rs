@@ -1,4 +1,4 @@
-//! Answers wait for the share coordinator, and its state decides after a restart or a reset.
+//! Responses wait for the share coordinator, and its state is authoritative after a restart or a reset.
 
 use super::*;
 use crate::create_on;

@@ -1,4 +1,4 @@
-//! The API Tier: the node hands a request to the shell, and filters the answer.
+//! The Tier API: the node hands a request to the shell, and filters the response.
 
 use super::fake::start;
 use crate::support::Options;

@@ -156,7 +156,7 @@ pub fn mark_uploaded(broker: &mut Broker) {
     broker.command(Command::from(Extension::Tier(TierChange::Uploaded(vec![(id, tier_id, 0)]))));
 }
 
-/// Lets the active segment close, uploads all segments, and moves the local start behind them.
+/// Lets the active segment close, uploads all segments, and moves the local start past them.
 pub fn upload(broker: &mut Broker, fake: &Fake, before: Option<Manifest>) -> Manifest {
     broker.pass(1_001);
     let (lead, partition) = (lead(broker), partition(broker));
