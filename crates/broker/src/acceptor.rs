@@ -1,4 +1,4 @@
-//! Listeners, and the thread that accepts connections and deals them to the workers.
+//! Listeners, and the thread that accepts connections and assigns them to the workers.
 
 use crate::lobby::{Lobby, is_from_broker};
 use crate::mailbox::Message;
@@ -15,13 +15,14 @@ use std::time::Duration;
 use thiserror::Error;
 use tokio::sync::{Notify, Semaphore};
 
-/// How long to wait while file handles, memory or places for connections are lacking.
+/// The backoff while the broker is out of file descriptors, memory or connection slots.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// Places beyond `max.connections` for each broker: its six connections, and as many that it is replacing.
+/// Slots reserved beyond `max.connections` for each broker: six for its connections, and six for those it is replacing.
 const PLACES_PER_BROKER: usize = 12;
 
-/// Connections of a listener that are above their address's quota and wait to be closed. Further ones are closed at once.
+/// The most connections per listener that wait for a delayed close because their IP address exceeded its quota. Further
+/// ones are closed at once.
 const DELAYED_CLOSES_MAX: usize = 256;
 
 /// A listener could not be opened.
@@ -30,9 +31,9 @@ const DELAYED_CLOSES_MAX: usize = 256;
 pub struct ListenError {
     /// The listener's name.
     pub name: String,
-    /// Where it was to listen.
+    /// The address that could not be bound.
     pub address: String,
-    /// What the system said.
+    /// The operating system's error.
     #[source]
     pub source: io::Error,
 }
@@ -62,7 +63,7 @@ pub(crate) fn bind(
         source,
     };
     let socket = if host.is_empty() {
-        // One socket for both families where the machine has IPv6, else IPv4 alone.
+        // Use a dual-stack socket if the machine has IPv6, and otherwise IPv4 only.
         open(SocketAddr::from(([0u16; 8], port)), backlog)
             .or_else(|_| open(SocketAddr::from(([0u8; 4], port)), backlog))
             .map_err(failed)?
@@ -93,7 +94,7 @@ fn open(address: SocketAddr, backlog: i32) -> io::Result<TcpListener> {
     Ok(socket.into())
 }
 
-/// Accepts on one listener until told to stop.
+/// Accepts connections on one listener until `stop` is notified.
 pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: Arc<Notify>) {
     let BoundListener { name, socket, .. } = listener;
     let socket = match tokio::net::TcpListener::from_std(socket) {
@@ -127,7 +128,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
         };
         match accepted {
             Ok((stream, peer)) => {
-                // A socket for both families names an IPv4 client by an IPv6 address.
+                // A dual-stack socket reports an IPv4 client with an IPv4-mapped IPv6 address.
                 let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
                 if let Err(delay) = shared.node.admit_connection(peer.ip(), shared.clock.now()) {
                     let reason = "its address is above its connection_creation_rate".to_owned();
@@ -166,7 +167,7 @@ pub(crate) async fn accept(shared: Arc<Shared>, listener: BoundListener, stop: A
     }
 }
 
-/// A client that is closed at once would connect again at once (KIP-612).
+/// Delays the close, because the client would otherwise reconnect at once (KIP-612).
 fn close_after(delay: Duration, stream: tokio::net::TcpStream, room: &Arc<Semaphore>) {
     if let Ok(permit) = Arc::clone(room).try_acquire_owned() {
         tokio::spawn(async move {
@@ -176,7 +177,7 @@ fn close_after(delay: Duration, stream: tokio::net::TcpStream, room: &Arc<Semaph
     }
 }
 
-/// An accepted connection that has no place yet.
+/// An accepted connection that has no connection slot yet.
 struct Arrival {
     shared: Arc<Shared>,
     listener: Arc<str>,
@@ -203,7 +204,7 @@ impl Arrival {
         );
     }
 
-    /// A client waits for its `turn` and a place. Another broker takes a `reserved` place at once.
+    /// A client waits for its `turn` and a free slot. Another broker takes a `reserved` slot at once.
     async fn wait_unless_broker(self, turn: impl Future, reserved: Arc<Places>) {
         let place = async {
             let _turn = turn.await;
@@ -220,7 +221,8 @@ impl Arrival {
     }
 }
 
-/// The bounds of a listener. If brokers have one of their own, clients cannot keep them out of it (KIP-402, KIP-612).
+/// A listener's limits. A separate inter-broker listener is exempt from the broker-wide ones, so clients cannot lock
+/// brokers out (KIP-402, KIP-612).
 fn settings_of(shared: &Shared, listener: &str) -> NetworkSettings {
     let (server, mut settings) = (shared.node.server(), shared.node.network_settings());
     if server.listeners.len() > 1 && listener == server.inter_broker_listener {
@@ -229,7 +231,7 @@ fn settings_of(shared: &Shared, listener: &str) -> NetworkSettings {
     }
     let own_max = shared.node.view().settings.max_connections_by_listener.get(listener).copied();
     if let Some(max) = own_max.filter(|max| shared.places.taken_on(listener) >= *max) {
-        // The broker has at least as many, so it counts as full for this listener.
+        // The broker's total is at least `max` too, so this makes the broker count as full for this listener.
         settings.connections_max = max;
     }
     settings
@@ -250,7 +252,7 @@ async fn wait_for_place(shared: &Shared, listener: &str) {
     }
 }
 
-/// Gives a new connection to the worker with the fewest.
+/// Assigns a new connection to the worker with the fewest connections.
 fn deal(
     shared: &Shared,
     name: &Arc<str>,

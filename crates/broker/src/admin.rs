@@ -1,7 +1,7 @@
 //! The small HTTP port for operators: metrics, health, the log level, compaction on demand.
 //!
-//! It listens on loopback unless told otherwise. It tells no record's contents, and changes only the level of the log
-//! output and when a log is compacted. `access` decides who may do that.
+//! It listens on loopback by default. It never exposes record contents, and can only change the log level and trigger
+//! compaction. `access` decides which clients may do that.
 
 pub(crate) mod access;
 mod routes;
@@ -27,10 +27,10 @@ use tower_service::Service;
 
 /// Connections served at once; more wait in the kernel.
 const CONNECTIONS_MAX: usize = 16;
-/// Time a client has for each of its TLS handshake, its request's head and its body.
+/// The timeout for each of the TLS handshake, the request's headers and its body.
 const STEP_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The level of the process's log output, as far as the program lets us at it.
+/// Callbacks that get and set the process's log level, if the embedding program provides them.
 #[derive(Clone)]
 pub(crate) struct LogLevel {
     pub get: Option<GetLogLevel>,
@@ -92,7 +92,7 @@ async fn greet(
     Some((Box::new(stream), Caller { address, principal }))
 }
 
-/// Answers the one request of a connection. The check stands in front of the router, so no new path can lack it.
+/// Serves a connection's single request. The access check runs before the router, so a new route cannot miss it.
 async fn answer(shared: &Shared, router: &Router, stream: Box<dyn Stream>, caller: &Caller) {
     let service = service_fn(|request: Request<Incoming>| async move {
         let authorization =

@@ -1,9 +1,8 @@
-//! Gives committed metadata to the node, on a thread of its own.
+//! Applies committed metadata to the node, on a dedicated thread.
 //!
-//! The node takes the lock of each partition that has changed, and a partition may hold its lock while it
-//! cuts its log. The controller's thread must not wait for that: a leader that sends no heartbeats is deposed.
-//! Answers of the controller take the same way as its metadata, so a request that is resumed sees what was
-//! decided for it.
+//! The node locks each changed partition, and a partition may hold its lock while it truncates its log. The
+//! controller's thread must not wait for that, because a leader that sends no heartbeats loses its leadership. The
+//! controller's responses use the same queue as its metadata, so a resumed request sees the result of its own command.
 
 use crate::replica_changes::ReplicaChanges;
 use crate::shared::Shared;
@@ -16,10 +15,10 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Arc, Weak};
 use std::thread::JoinHandle;
 
-/// Images that wait one by one. Beyond that a newer image replaces the last one, as a snapshot would.
+/// The maximum number of queued images. Beyond that, a newer image replaces the last one, as a snapshot would.
 const WAITING_MAX: usize = 1024;
 
-/// The thread's work, in the order in which it was asked for. Each [`Work::Then`] belongs to a request under way.
+/// The thread's work items, which run in submission order. Each [`Work::Then`] belongs to an in-flight request.
 enum Work {
     Apply(Committed),
     /// Apply [`Applier::newest`].
@@ -27,19 +26,19 @@ enum Work {
     Then(Box<dyn FnOnce() + Send>),
 }
 
-/// The thread, if this broker has one: a broker that decides alone needs none.
+/// The metadata thread, if this broker has one. A standalone broker needs none.
 #[derive(Default)]
 pub(crate) struct Applier {
     thread: Mutex<Option<(Sender<Work>, JoinHandle<()>)>>,
-    /// How many [`Work::Apply`] wait.
+    /// The number of queued [`Work::Apply`] items.
     waiting: AtomicUsize,
-    /// The newest image, if it found no place among them.
+    /// The newest image, if the queue had no room for it.
     newest: Mutex<Option<Committed>>,
     pub replica_changes: ReplicaChanges,
 }
 
 impl Applier {
-    /// Starts the thread. `follow` gives metadata to the node.
+    /// Starts the thread. `follow` applies metadata to the node.
     pub fn start(
         &self,
         shared: &Arc<Shared>,
@@ -54,17 +53,17 @@ impl Applier {
         Ok(())
     }
 
-    /// Has the node learn of metadata.
+    /// Queues committed metadata for the node.
     pub fn apply(&self, committed: Committed) {
         if let Some((sender, _)) = &*self.thread.lock()
             && let Some(work) = self.work_for(committed)
         {
-            // The thread ends only when it is stopped, or by a panic that was told.
+            // The thread ends only when it is stopped, or after a panic that it has reported.
             let _ = sender.send(work);
         }
     }
 
-    /// The work that makes the node learn of metadata. `None` if such work waits already.
+    /// Returns the work item that applies `committed`, or `None` if a catch-up is already queued.
     fn work_for(&self, committed: Committed) -> Option<Work> {
         let mut newest = self.newest.lock();
         if newest.is_none() && self.waiting.load(Ordering::Relaxed) < WAITING_MAX {
@@ -74,7 +73,7 @@ impl Applier {
         newest.replace(committed).is_none().then_some(Work::CatchUp)
     }
 
-    /// Runs `work` once the node knows all metadata that was committed before.
+    /// Runs `work` once the node has applied all metadata committed before this call.
     pub fn then(&self, work: impl FnOnce() + Send + 'static) {
         let sender = self.thread.lock().as_ref().map(|(sender, _)| sender.clone());
         match sender {
@@ -83,7 +82,7 @@ impl Applier {
         }
     }
 
-    /// Ends the thread when it has done what waits.
+    /// Stops the thread after it has drained its queue.
     pub fn stop(&self) {
         let running = self.thread.lock().take();
         if let Some((sender, thread)) = running {

@@ -1,4 +1,4 @@
-//! The node's timers. They cost nothing while nobody needs them.
+//! The node's timers. They cost nothing while none is scheduled.
 
 use headwater_node::Due;
 use parking_lot::Mutex;
@@ -7,16 +7,16 @@ use tokio::sync::Notify;
 
 /// Times on the monotonic clock, each with the work that is due then.
 ///
-/// Each is kept, also where the same work has an earlier one: the node counts on it.
+/// A timer is kept even if the same work has an earlier one, because the node relies on that.
 #[derive(Default)]
 pub(crate) struct Appointments {
     made: Mutex<BTreeSet<(u64, Due)>>,
-    /// Rung when there is an earlier one than before.
+    /// Notified when a new timer is the earliest.
     changed: Notify,
 }
 
 impl Appointments {
-    /// Has work done at that time.
+    /// Schedules `due` for `at_ms`.
     pub fn make(&self, due: Due, at_ms: u64) {
         let mut made = self.made.lock();
         made.insert((at_ms, due));
@@ -27,12 +27,12 @@ impl Appointments {
         }
     }
 
-    /// The next time.
+    /// The deadline of the earliest timer.
     pub fn next_ms(&self) -> Option<u64> {
         self.made.lock().first().map(|(at_ms, _)| *at_ms)
     }
 
-    /// Takes out the work that is due, each once.
+    /// Removes the expired timers and returns their work, without duplicates.
     pub fn take_due(&self, now_ms: u64) -> BTreeSet<Due> {
         let mut made = self.made.lock();
         let next = || {
@@ -42,12 +42,12 @@ impl Appointments {
         std::iter::from_fn(next).collect()
     }
 
-    /// The clock was put forward, so the wait for the first one is too long.
+    /// Wakes the timer task after the clock was advanced, because it would now sleep too long.
     pub fn look_again(&self) {
         self.changed.notify_one();
     }
 
-    /// Waits until there may be an earlier one.
+    /// Waits until the earliest deadline may have changed.
     pub async fn changed(&self) {
         self.changed.notified().await;
     }

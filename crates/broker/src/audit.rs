@@ -6,9 +6,9 @@ use tracing::Level;
 /// The name under which operators set the level of this log.
 const TARGET: &str = "headwater_audit";
 
-/// Logs the entries that are due. With `u64::MAX` for the time, all are.
+/// Logs the entries that are due. Pass `u64::MAX` as the time to log all of them.
 pub(crate) fn write_due(node: &Node, now_ms: u64) {
-    // Texts are quoted and escaped, so a client cannot forge a line with a name.
+    // Strings are quoted and escaped, so a client cannot forge a log line with a crafted name.
     macro_rules! write_all {
         ($audit:expr, $level:expr, $message:literal) => {
             for entry in $audit.take_due(now_ms) {

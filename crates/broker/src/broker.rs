@@ -13,20 +13,20 @@ use std::thread::JoinHandle;
 use thiserror::Error;
 use tokio::sync::oneshot;
 
-/// A broker did not stop as it should. What it had acknowledged is safe all the same: the next
-/// start recovers as after a crash.
+/// A broker did not shut down cleanly. Acknowledged data is still safe, because the next start recovers as after a
+/// crash.
 #[derive(Debug, Error)]
 pub enum StopError {
-    /// A folder could not be closed cleanly.
+    /// A log directory could not be closed cleanly.
     #[error("the logs could not be closed cleanly: {0}")]
     Close(#[from] headwater_log::FolderError),
     /// A thread of the broker has panicked, which is a bug.
     #[error("a thread of the broker has panicked")]
     Panicked,
-    /// It could not go on and has stopped by itself.
+    /// The broker stopped itself after a fatal error.
     #[error("the broker could not continue: {cause}")]
     Died {
-        /// Why.
+        /// A description of the fatal error.
         cause: String,
     },
 }
@@ -58,7 +58,7 @@ impl Starting {
     }
 }
 
-/// A running broker. Dropping it stops it as well, without waiting and without telling of errors.
+/// A running broker. Dropping it also stops the broker, but does not wait or report errors.
 #[derive(Debug)]
 pub struct Broker {
     started: Started,
@@ -70,20 +70,19 @@ pub struct Broker {
 impl Broker {
     /// Starts a broker and waits until it serves.
     ///
-    /// Safe to drop: a broker that was starting then stops again.
+    /// Cancel-safe: dropping the future stops the broker that was starting.
     ///
     /// # Errors
-    /// When it cannot serve; each error says what is in the way.
+    /// If the broker cannot start. Each error names the cause.
     pub async fn start(options: impl Into<BrokerOptions>) -> Result<Self, StartError> {
         Starting::begin(options.into())?.wait().await
     }
 
-    /// Starts a broker as [`Broker::start`] does, unless `stop` ends first. Then this waits until what was
-    /// started has stopped again, and gives `None`. The first start of a cluster may wait for the other voters
-    /// for long.
+    /// Starts a broker as [`Broker::start`] does, unless `stop` completes first. In that case, waits for the partly
+    /// started broker to stop and returns `None`. A cluster's first start may wait a long time for the other voters.
     ///
     /// # Errors
-    /// When the broker cannot serve; each error says what is in the way.
+    /// If the broker cannot start. Each error names the cause.
     pub async fn start_until(
         options: impl Into<BrokerOptions>,
         stop: impl Future<Output = ()>,
@@ -101,7 +100,7 @@ impl Broker {
         Ok(None)
     }
 
-    /// Where clients find it: `host:port` of the first listener.
+    /// The bootstrap address for clients: `host:port` of the first listener.
     pub fn bootstrap(&self) -> String {
         self.started.addresses.first().map(|(_, address)| address.to_string()).unwrap_or_default()
     }
@@ -111,12 +110,12 @@ impl Broker {
         &self.started.addresses
     }
 
-    /// Where metrics and health are served, if they are.
+    /// The address that serves metrics and health checks, if enabled.
     pub fn metrics_address(&self) -> Option<SocketAddr> {
         self.started.metrics
     }
 
-    /// The log folders in use.
+    /// The log directories in use.
     pub fn log_dirs(&self) -> &[PathBuf] {
         &self.started.log_dirs
     }
@@ -126,15 +125,15 @@ impl Broker {
         &self.started.cluster_id
     }
 
-    /// Has everything done that has become due because a test put the clocks forward.
+    /// Runs all work that became due because a test advanced the clocks.
     pub(crate) async fn catch_up(&self) {
         if let Some(shared) = self.started.shared.upgrade() {
-            // Silence means that it stops.
+            // No reply means that the broker is stopping.
             let _ = control::catch_up(&shared).await;
         }
     }
 
-    /// What the broker knows of its cluster, while it runs.
+    /// The broker's metadata image, or `None` once it has stopped.
     pub(crate) fn image(&self) -> Option<Arc<Image>> {
         self.started.shared.upgrade().map(|shared| Arc::clone(&shared.node.view().image))
     }
@@ -144,15 +143,15 @@ impl Broker {
         self.started.shared.upgrade()
     }
 
-    /// Tells every worker the same.
+    /// Sends the same message to every worker.
     pub(crate) fn tell_workers(&self, message: impl Fn() -> Message) {
         if let Some(shared) = self.started.shared.upgrade() {
             shared.mailboxes.iter().for_each(|mailbox| mailbox.send([message()]));
         }
     }
 
-    /// Waits until the broker has stopped by itself, which it does only when it cannot go on: its
-    /// metadata cannot be kept any more, or one of its threads has ended. For ever, if all is well.
+    /// Waits until the broker stops itself after a fatal error: it can no longer store its metadata, or one of its
+    /// threads has ended. Never returns while the broker is healthy.
     ///
     /// Cancel-safe.
     pub async fn stopped_by_itself(&mut self) -> StopError {
@@ -162,10 +161,10 @@ impl Broker {
         outcome.unwrap_or(Ok(())).err().unwrap_or(StopError::Panicked)
     }
 
-    /// Stops the broker: no more requests, answers that are ready are sent, everything is synced
-    /// and the next start finds all as it was.
+    /// Shuts the broker down cleanly. It stops accepting requests, sends the responses that are ready and syncs
+    /// everything, so the next start finds the same state.
     ///
-    /// Not cancel-safe in so far as a drop does not stop the stopping.
+    /// Not cancel-safe: the shutdown continues if the future is dropped.
     ///
     /// # Errors
     /// When not everything could be closed cleanly.
@@ -180,7 +179,7 @@ impl Broker {
         {
             return Err(StopError::Panicked);
         }
-        // Tests use temporary folders: each of them proves that a clean stop leaves sound files.
+        // Tests use temporary directories, so every test also checks that a clean shutdown leaves valid files.
         if cfg!(debug_assertions) && outcome.is_ok() && self.started.temporary.is_some() {
             self.started.log_dirs.iter().for_each(|folder| demand_sound_files(folder));
         }

@@ -1,5 +1,4 @@
-//! Says in the log how the cluster's metadata has changed: topics that came and went, configs that were
-//! set.
+//! Logs metadata changes: created and deleted topics, and changed configs.
 
 use headwater_metadata::config::{ConfigTable, Status};
 use headwater_metadata::image::{ConfigResource, ConfigResourceKind, Configs, Delta, Image};
@@ -51,12 +50,12 @@ pub(crate) fn tell(old: &Image, new: &Image, delta: &Delta) {
     }
 }
 
-/// `a=1, b=2`.
+/// Formats configs as `a=1, b=2`.
 fn set(configs: &Configs, kind: ConfigResourceKind) -> String {
     difference(&Configs::new(), configs, kind)
 }
 
-/// `a=2, b removed`: what is set now and was not before, and what is not any more.
+/// Formats the added, changed and removed configs as `a=2, b removed`.
 fn difference(before: &Configs, now: &Configs, kind: ConfigResourceKind) -> String {
     let mut text = String::new();
     let mut add = |change: std::fmt::Arguments<'_>| {
@@ -82,7 +81,8 @@ fn may_be_shown(name: &str, kind: ConfigResourceKind) -> bool {
         || ConfigTable::get().broker(name).is_some_and(|spec| !spec.sensitive())
 }
 
-/// Whether a config steers something here. Those that the table lacks are others' business.
+/// Whether a config has an effect in Headwater. Configs that are not in the table belong to other components, and count
+/// as effective.
 fn has_effect(name: &str, kind: ConfigResourceKind) -> bool {
     let table = ConfigTable::get();
     let spec = match kind {

@@ -1,28 +1,27 @@
-//! The shell's clocks: the only place in the broker that asks what time it is.
+//! The shell's clocks. No other code in the broker reads the time.
 
 use headwater_node::Now;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-/// Reads both clocks together.
+/// Reads the wall clock and the monotonic clock together.
 #[derive(Clone, Debug)]
 pub(crate) struct Clock {
     origin: Instant,
-    /// When that was, in ms since 1970.
+    /// The wall-clock time of `origin`, in ms since 1970.
     started_ms: u64,
-    /// How far both are ahead of the machine's, in ms; only tests put them forward.
+    /// How far both clocks are ahead of the system's, in ms. Only tests advance them.
     ahead_ms: Arc<AtomicU64>,
 }
 
 impl Clock {
-    /// Clocks that are that far ahead of the machine's, now and whenever it changes.
+    /// Creates clocks that run `ahead_ms` ahead of the system's, and follow later changes of that value.
     pub fn start(ahead_ms: Arc<AtomicU64>) -> Self {
         Self { origin: Instant::now(), started_ms: machine_ms(), ahead_ms }
     }
 
-    /// When the broker started, in ms since 1970; it stays the same when somebody sets the machine's
-    /// clock.
+    /// The broker's start time, in ms since 1970. Setting the system clock does not change it.
     pub fn started_ms(&self) -> u64 {
         self.started_ms
     }
@@ -37,18 +36,18 @@ impl Clock {
         self.elapsed_ms().saturating_add(self.ahead_ms())
     }
 
-    /// Milliseconds since the start for those who are at the other end of a connection: for them no
-    /// time passes when a test puts the clocks forward.
+    /// Real milliseconds since the start, for timing connections: no time passes for a peer when a test advances the
+    /// clocks.
     pub fn elapsed_ms(&self) -> u64 {
         self.elapsed_us() / 1_000
     }
 
-    /// The same in microseconds.
+    /// Like `elapsed_ms`, in microseconds.
     pub fn elapsed_us(&self) -> u64 {
         u64::try_from(self.origin.elapsed().as_micros()).unwrap_or(u64::MAX)
     }
 
-    /// The instant at which [`Clock::monotonic_ms`] will say `ms`, unless it is put forward.
+    /// The instant at which [`Clock::monotonic_ms`] will return `ms`, unless a test advances the clock.
     pub fn instant_at(&self, ms: u64) -> Instant {
         self.origin + Duration::from_millis(ms.saturating_sub(self.ahead_ms()))
     }

@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::task::{Wake, Waker};
 use std::time::{Duration, Instant};
 
-/// Takes the completions of a broker's disk, once that broker exists.
+/// Returns a sink that passes disk completions to the broker, once that broker exists.
 pub(crate) fn completion_sink(to: Arc<OnceLock<Weak<Shared>>>) -> CompletionSink {
     Arc::new(move |completion: Completion| {
         let Some(broker) = to.get() else { return };
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
     use std::sync::mpsc::{Receiver, channel};
 
-    /// Only a failing test waits so long.
+    /// Only a failing test reaches this timeout.
     const PATIENCE: Duration = Duration::from_secs(60);
 
     /// Waits on another thread without a limit, and then sends whether the signal was set.

@@ -1,7 +1,7 @@
-//! One connection: reads frames, hands them to the node, sends the answers.
+//! One connection: reads frames, hands them to the node and sends the responses.
 //!
-//! A single task does both directions without waiting in either: it sleeps until the socket can do
-//! something that is wanted, or until a parked request of this connection has been answered.
+//! A single task handles both directions and blocks in neither. It sleeps until the socket is ready for the I/O it
+//! needs, or until a parked request of this connection completes.
 
 use crate::frame_budget::{FrameClock, SMALL_FRAME_MAX};
 use crate::latency::Taken;
@@ -29,15 +29,15 @@ use tokio::time::{Instant, timeout_at};
 
 /// Rounds of reading before other connections of the worker get their turn.
 const ROUNDS_MAX: usize = 16;
-/// Bytes of answers that may wait for the socket before the next request is handled. One answer may
-/// go beyond it, so a connection whose peer does not read holds this and the largest answer.
+/// The next request is not handled while unsent responses exceed this many bytes. One response may overshoot, so a peer
+/// that does not read holds at most this much plus the largest response.
 const UNSENT_BYTES_MAX: u64 = 1 << 20;
 /// Largest request in bytes that is copied when it has to wait for its turn. Larger ones fill much of
 /// their buffer themselves.
 const COPIED_BYTES_MAX: usize = 16 << 10;
-/// How long a peer may take nothing of an answer, in ms, where `connections.max.idle.ms` says no
-/// less. Java's consumer reads only while it polls, which it may leave for 5 minutes
-/// (`max.poll.interval.ms`), so a shorter time would cut off clients that do nothing wrong.
+/// How long a peer may read nothing of a response, in ms, unless `connections.max.idle.ms` is lower. Java's consumer
+/// reads only while it polls, and may not poll for 5 minutes (`max.poll.interval.ms`). A shorter timeout would
+/// disconnect well-behaved clients.
 const SEND_STALL_MAX_MS: u64 = 600_000;
 
 /// Why a connection ended.
@@ -68,8 +68,7 @@ enum End {
 }
 
 impl End {
-    /// What an operator should know of it: why the broker has given up a connection whose client would
-    /// have gone on.
+    /// The reason to log for operators, if the broker closed a connection that the client still wanted to use.
     fn complaint(&self) -> Option<Complaint> {
         let kind = match self {
             End::Receive(ReceiveError::Frame(error)) => match spoken_instead(error) {
@@ -100,7 +99,7 @@ impl End {
     }
 }
 
-/// The protocol whose first bytes were taken for the length of a frame.
+/// Detects another protocol whose first bytes were misread as a frame length.
 fn spoken_instead(error: &frame::FrameError) -> Option<&'static str> {
     let frame::FrameError::TooLarge { claimed_bytes, .. } = error else { return None };
     match &u32::try_from(*claimed_bytes).ok()?.to_be_bytes() {
@@ -111,7 +110,7 @@ fn spoken_instead(error: &frame::FrameError) -> Option<&'static str> {
     }
 }
 
-/// Serves a connection to its end.
+/// Serves a connection until it closes.
 pub(crate) async fn serve(
     shell: Rc<WorkerShell>,
     id: ConnectionId,
@@ -166,8 +165,7 @@ pub(crate) async fn serve(
     }
 }
 
-/// Sees to it that a connection is forgotten however its task ends: a handler that panics costs its
-/// own connection and nothing else.
+/// Removes a connection's state however its task ends, so a handler that panics loses only its own connection.
 struct ForgetAtEnd<'a> {
     shell: &'a WorkerShell,
     id: ConnectionId,
@@ -182,38 +180,38 @@ impl Drop for ForgetAtEnd<'_> {
 struct Connection<'a> {
     shell: &'a WorkerShell,
     id: ConnectionId,
-    /// Rung when there is something to do besides the socket.
+    /// Notified when there is work other than socket I/O.
     bell: Rc<Notify>,
-    /// How often all connections had been cut when this one began.
+    /// The number of times that all connections had been dropped before this one opened.
     cuts: u64,
     stream: TcpStream,
     tls: Option<Box<Session>>,
     receiver: Receiver,
-    /// Memory set aside for the frame under way.
+    /// Memory reserved for the frame being received.
     room: Room,
     sending: SendQueue,
-    /// What one read brought; empty between reads.
+    /// The frames from the current read. Empty between reads.
     read: Vec<Bytes>,
-    /// Requests that have come and are not handled yet, in order. Nothing is read before they are.
+    /// Received requests that are not handled yet, in order. Reading pauses until they are.
     frames: VecDeque<Bytes>,
-    /// Whether the small ones among them are copies.
+    /// Whether the small requests in `frames` have been copied out of the read buffer.
     frames_copied: bool,
-    /// Requests that were handled and whose answers are not sent yet.
+    /// Handled requests whose responses are not sent yet.
     under_way: VecDeque<Taken>,
-    /// How many of them, from the front on, have their answers; the others wait.
+    /// How many requests at the front of `under_way` have their responses. The others still wait.
     answered: usize,
-    /// Set when no more is to be read; what has come is still handled, what is ready still sent.
+    /// Set to stop reading. Received requests are still handled, and ready responses are still sent.
     end: Option<End>,
-    /// When bytes last came, by [`WorkerShell::elapsed_us`].
+    /// When bytes last arrived, by [`WorkerShell::elapsed_us`].
     active_us: u64,
-    /// When the last answer was with the kernel, by [`WorkerShell::elapsed_ms`]. A request may wait for
-    /// minutes, and its client is not idle then.
+    /// When the last response was written to the socket, by [`WorkerShell::elapsed_ms`]. A request may wait for
+    /// minutes, and its client does not count as idle meanwhile.
     answered_ms: u64,
     /// When the client of a SASL listener must have logged in, by [`WorkerShell::elapsed_ms`].
     login_due_ms: Option<u64>,
-    /// How long the rest of the frame under way is waited for.
+    /// The timeout for the rest of a partly received frame.
     frame_clock: FrameClock,
-    /// Since when the peer has taken nothing of what waits for it, by [`WorkerShell::elapsed_ms`].
+    /// When the peer stopped reading pending responses, by [`WorkerShell::elapsed_ms`].
     stalled_since_ms: Option<u64>,
 }
 
@@ -224,13 +222,13 @@ impl Drop for Connection<'_> {
     }
 }
 
-/// Room in memory for the frame under way.
+/// The memory reservation for the frame being received.
 enum Room {
     /// No frame, or one whose length is not known yet.
     NotAsked,
-    /// Others hold what this frame needs; nothing is read meanwhile.
+    /// Other connections hold the memory that this frame needs. Reading pauses meanwhile.
     Asked(Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>>>>),
-    /// It may be read.
+    /// The frame may be read.
     Granted { _permit: Option<OwnedSemaphorePermit> },
 }
 
@@ -239,7 +237,7 @@ impl Room {
         matches!(self, Self::Asked(_))
     }
 
-    /// Waits for the room that was asked for; for ever where none was. Cancel-safe.
+    /// Waits for the requested memory, or forever if none was requested. Cancel-safe.
     async fn granted(&mut self) -> Option<OwnedSemaphorePermit> {
         match self {
             Self::Asked(room) => room.as_mut().await,
@@ -274,14 +272,13 @@ impl Connection<'_> {
                 return end;
             }
             if !waits {
-                // A socket that stays ready would never let go of the thread by itself: waiting for
-                // what is there already does not yield.
+                // Yield explicitly. Awaiting a ready socket does not yield, so a socket that stays ready would
+                // monopolise the thread.
                 tokio::task::yield_now().await;
                 continue;
             }
-            // Only what the next round will use up may be waited for. While an answer is blocked
-            // nothing is read, so bytes that have come (or the peer's end) would wake this task at
-            // once, for ever, and the thread would see no other event again.
+            // Wait only for readiness that the next round consumes. Nothing is read while a response is blocked, so
+            // unread bytes (or EOF) would wake this task in a busy loop and starve the thread's other tasks.
             let wanted = match (self.sending.is_empty(), self.wants_to_read()) {
                 (false, _) => Interest::WRITABLE,
                 (true, true) => Interest::READABLE,
@@ -316,16 +313,16 @@ impl Connection<'_> {
             && !self.is_too_early()
     }
 
-    /// Whether the frame under way is a large one whose turn has not come. It would stay in memory until all
-    /// requests before it are answered, which may take minutes, and the budget no longer counts it then.
+    /// Whether the incoming frame is large and cannot be handled yet. If read now, it would stay in memory until all
+    /// earlier requests complete. That may take minutes, and the budget does not count a complete frame.
     fn is_too_early(&self) -> bool {
         matches!(self.room, Room::NotAsked)
             && self.receiver.frame_bytes() > SMALL_FRAME_MAX
             && !self.shell.may_begin(self.id, self.receiver.begun())
     }
 
-    /// Counts the time in which only the sender holds up the frame under way. A sender whose frame holds room in
-    /// memory must also take its answers meanwhile.
+    /// Runs the frame's timeout while only the sender delays the frame. A sender whose frame holds reserved memory must
+    /// also keep reading its responses.
     fn keep_frame_clock(&mut self, wanted: Interest) {
         let holds_room = matches!(self.room, Room::Granted { _permit: Some(_) });
         if holds_room || wanted == Interest::READABLE && self.receiver.is_within_frame() {
@@ -335,7 +332,7 @@ impl Connection<'_> {
         }
     }
 
-    /// Sends what is ready, then handles what has come, or reads where all of it is handled.
+    /// Sends ready responses, then handles received requests. Reads more only if none is left.
     async fn round(&mut self) -> Result<Next, End> {
         self.collect_answers(WorkerShell::elapsed_us);
         self.bear_interference(Duration::ZERO).await?;
@@ -356,7 +353,7 @@ impl Connection<'_> {
         Ok(Next::Again)
     }
 
-    /// Waits where a test has paused the broker, or wants requests delayed; at once over otherwise.
+    /// Waits if a test has paused the broker or delays its requests. Otherwise returns at once.
     async fn bear_interference(&self, delay: Duration) -> Result<(), End> {
         let interference = self.shell.interference();
         let is_cut = || interference.cuts() != self.cuts;
@@ -369,7 +366,7 @@ impl Connection<'_> {
                     break;
                 }
             }
-            // It may have rung for something else.
+            // Notify again, because this wait may have consumed a notification meant for the main loop.
             self.bell.notify_one();
         }
         if is_cut() { Err(End::Cut) } else { Ok(()) }
@@ -406,7 +403,7 @@ impl Connection<'_> {
         Ok(flushed)
     }
 
-    /// Reads once; gives what to do next where that brought no request.
+    /// Reads once. Returns the next step if the read yielded no request.
     fn read(&mut self) -> Option<Next> {
         if !self.wants_to_read() {
             return Some(Next::Wait);
@@ -432,7 +429,7 @@ impl Connection<'_> {
             Ok(Received::Blocked) => return Some(Next::Wait),
             Ok(Received::Some) => self.note_activity(),
             Ok(Received::End) => self.end = Some(End::PeerClosed),
-            // What came before the bad frame is still handled.
+            // Requests before the bad frame are still handled.
             Err(error) => self.end = Some(error.into()),
         }
         self.frames.extend(self.read.drain(..));
@@ -440,14 +437,14 @@ impl Connection<'_> {
         self.frames.is_empty().then_some(Next::Again)
     }
 
-    /// Whether the first request that has come may be handled: it is its turn, and what it adds to is
-    /// bounded.
+    /// Whether the oldest received request may be handled: it is its turn, and the unsent responses are below their
+    /// limit.
     fn may_handle(&self) -> bool {
         self.sending.bytes() < UNSENT_BYTES_MAX
             && self.frames.front().is_some_and(|frame| self.shell.may_begin(self.id, frame))
     }
 
-    /// Handles requests until there are enough answers to send first.
+    /// Handles requests until one must wait, or the unsent responses reach their limit.
     fn handle_frames(&mut self) {
         let mut begun_us = self.shell.elapsed_us();
         while self.may_handle()
@@ -462,7 +459,8 @@ impl Connection<'_> {
                     let ready_us = handled_us;
                     let taken = Taken { api_key, came_us, begun_us, handled_us, ready_us };
                     self.under_way.push_back(taken);
-                    // Until its answer is collected, most often in the next line but one.
+                    // The request counts as waiting until its response is collected, usually by `collect_answers` just
+                    // below.
                     self.shell.begin_wait(api_key);
                 }
                 Err(error) => {
@@ -477,8 +475,8 @@ impl Connection<'_> {
         self.shell.end_round();
     }
 
-    /// Copies small requests that wait for their turn out of the buffer that all connections read into.
-    /// They may wait for long, and each would keep the whole buffer.
+    /// Copies small waiting requests out of the shared read buffer. They may wait a long time, and each would keep the
+    /// whole buffer alive.
     fn copy_waiting_frames(&mut self) {
         if std::mem::replace(&mut self.frames_copied, true) {
             return;
@@ -491,13 +489,13 @@ impl Connection<'_> {
     fn note_activity(&mut self) {
         self.active_us = self.shell.elapsed_us();
         if !self.read.is_empty() {
-            // Bytes that came behind them belong to another frame.
+            // Any bytes after the completed frames belong to a new frame.
             self.frame_clock.stop();
             self.room = Room::NotAsked;
         }
     }
 
-    /// Takes the answers whose turn it is; `now_us` is asked only where there are some.
+    /// Collects the responses that are next in order. Calls `now_us` only if there are any.
     fn collect_answers(&mut self, now_us: impl FnOnce(&WorkerShell) -> u64) {
         let (left, is_closing) =
             self.shell.take_answers(self.id, |reply| self.sending.extend(reply.into_parts()));

@@ -1,7 +1,7 @@
 //! The control thread: starts everything, accepts connections, sends the broker's heartbeats, stops everything.
 //!
-//! While the broker runs, this thread takes no partition's lock and does no work that grows with the partitions. The
-//! timers that do have a thread of their own.
+//! While the broker runs, this thread takes no partition lock and does no work that grows with the partition count.
+//! Timers that need either run on a separate thread.
 
 use crate::acceptor::accept;
 use crate::admin::LogLevel;
@@ -31,13 +31,13 @@ use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 use tokio::task::{JoinSet, LocalSet};
 
-/// How often logs are asked whether they are due for a sync.
+/// How often the broker checks whether logs are due for a sync.
 const TICK_EVERY: Duration = Duration::from_millis(500);
 
-/// How long clients of a broker that starts wait at most until it is active in its cluster.
+/// The longest that a starting broker makes clients wait for it to become active in its cluster.
 const ACTIVE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often it is looked whether all threads still run.
+/// How often the broker checks that all its threads still run.
 const WATCH_EVERY: Duration = Duration::from_millis(200);
 
 /// The body of the control thread.
@@ -67,11 +67,11 @@ pub(crate) fn run(
             return running.stop().await;
         }
         tokio::select! {
-            // Either word or silence from the handle means the same: it is time to stop.
+            // Stop whether the handle sent the signal or dropped its sender.
             _ = stopped => running.stop().await,
             cause = running.cannot_go_on() => {
                 tracing::error!(cause, "the broker cannot continue and stops");
-                // What is wrong with the stop follows from it.
+                // Ignore shutdown errors, because they follow from `cause`.
                 let _ = running.stop().await;
                 Err(StopError::Died { cause })
             }
@@ -80,7 +80,7 @@ pub(crate) fn run(
     let _ = ended.send(outcome);
 }
 
-/// What runs, as far as it was started.
+/// The threads and tasks that have been started so far.
 struct Running {
     shared: Arc<Shared>,
     stop_accepting: Arc<Notify>,
@@ -120,7 +120,7 @@ async fn start(
     match running.start(options, prepared, stopped).await {
         Ok(started) => Ok((running, started)),
         Err(error) => {
-            // A panic was told where it happened.
+            // A thread that panicked has already reported it.
             running.end_threads().await;
             tell_of_refused(shared.node.close_refused());
             Err(error)
@@ -128,14 +128,14 @@ async fn start(
     }
 }
 
-/// The reason why the start was refused is told to whoever asked for it; this is only about the folders.
+/// Logs an error from closing the log directories after a failed start. The caller gets the start's own error.
 fn tell_of_refused(closed: Result<(), FolderError>) {
     if let Err(error) = closed {
         tracing::warn!(%error, "the parts that had started did not stop cleanly");
     }
 }
 
-/// Finishes what goes on beside requests, and starts no more of it.
+/// Finishes the background work, and starts no more of it.
 fn end_jobs(shared: &Shared) {
     shared.tier.stop();
     shared.peers.stop();
@@ -151,7 +151,7 @@ fn end_jobs(shared: &Shared) {
 }
 
 impl Running {
-    /// Makes the broker known and starts what serves.
+    /// Registers the broker, and starts its workers, acceptors and timers.
     async fn start(
         &mut self,
         options: &BrokerOptions,
@@ -159,7 +159,7 @@ impl Running {
         stopped: &mut oneshot::Receiver<()>,
     ) -> Result<Started, StartError> {
         let is_member = prepared.is_member;
-        // Probes must get an answer while the node waits for its quorum.
+        // Health probes must get a response while the node waits for its quorum.
         let metrics = prepared.admin.as_ref().map(|listener| listener.address);
         if let Some(listener) = prepared.admin.take() {
             let log_level =
@@ -185,7 +185,7 @@ impl Running {
             headwater_node::start::check_directories(&prepared.shared.node)?;
             register(&prepared).await?;
         } else {
-            // The other voters may be long in coming.
+            // The other voters may take a long time to start.
             tokio::select! {
                 joined = join(&prepared) => joined?,
                 late = time_to_join(&prepared.shared) => return Err(late),
@@ -196,7 +196,7 @@ impl Running {
         let Prepared { shared, listeners, cluster_id, server, temporary, .. } = prepared;
         let has_session = is_member && server.is_broker();
         let cluster_id = headwater_node::start::adopt_cluster(&shared.node, cluster_id)?;
-        // The metadata may name other stores than the settings.
+        // Dynamic configs in the metadata may name other key and trust stores than the static settings.
         reload::refresh(&shared);
         crate::mirror::start(&shared);
         shared.tier.start(&shared, &cluster_id);
@@ -215,7 +215,7 @@ impl Running {
             let (shared, stop) = (Arc::clone(&shared), Arc::clone(&self.stop_accepting));
             tokio::task::spawn_local(async move {
                 if has_session {
-                    // The answer of a fenced broker may list no broker, and librdkafka does not ask again.
+                    // A fenced broker's Metadata response may list no brokers, and librdkafka does not retry.
                     let _ = tokio::time::timeout(ACTIVE_TIMEOUT, until_active(&shared)).await;
                 }
                 accept(shared, listener, stop).await;
@@ -240,7 +240,7 @@ impl Running {
         })
     }
 
-    /// Runs an endless timer on a thread of its own.
+    /// Runs an endless timer loop on a dedicated thread.
     fn run_apart(
         &mut self,
         name: &str,
@@ -259,7 +259,7 @@ impl Running {
         Ok(())
     }
 
-    /// Waits until something has ended without which the broker cannot go on, and says what.
+    /// Waits for a fatal error, such as the end of an essential thread, and returns its cause.
     async fn cannot_go_on(&mut self) -> String {
         let mut turns = tokio::time::interval(WATCH_EVERY);
         loop {
@@ -290,8 +290,7 @@ async fn keep_time(shared: Arc<Shared>) {
     tokio::join!(tick(share()), keep_appointments(share()), housekeeping(share()));
 }
 
-/// Lists what is due for a sync by `flush.messages` and `flush.ms`, and tells once of what has
-/// broken for good.
+/// Schedules the syncs that `flush.messages` and `flush.ms` require, and logs each failed log directory once.
 async fn tick(shared: Arc<Shared>) {
     let mut turns = tokio::time::interval(TICK_EVERY);
     turns.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -320,7 +319,7 @@ async fn tick(shared: Arc<Shared>) {
     }
 }
 
-/// Does the work that the node has scheduled, when its time has come.
+/// Runs the node's timers when they expire.
 async fn keep_appointments(shared: Arc<Shared>) {
     let mut out = Outbox::new();
     loop {
@@ -355,7 +354,7 @@ async fn housekeeping(shared: Arc<Shared>) {
     }
 }
 
-/// Does one round of housekeeping on a thread that may block, and tells of its end.
+/// Runs one round of housekeeping on a thread that may block, and then signals `done`.
 fn keep_house(shared: &Arc<Shared>, done: oneshot::Sender<()>) {
     let node = Arc::clone(&shared.node);
     let now = shared.clock.now();
@@ -375,15 +374,14 @@ fn keep_house(shared: &Arc<Shared>, done: oneshot::Sender<()>) {
     });
 }
 
-/// The clocks were put forward: does what has become due, on the calling thread as far as it may
-/// block.
+/// Runs the work that became due because the clocks were advanced. Part of it may block the calling thread.
 pub(crate) fn catch_up(shared: &Arc<Shared>) -> oneshot::Receiver<()> {
     for mailbox in &shared.mailboxes {
         mailbox.send([Message::LookAgain]);
     }
     let mut out = Outbox::new();
     attend_to_due(shared, &mut out);
-    // Other threads may attend to the same groups, and the rest of the work is theirs then.
+    // Other threads may be working on the same groups. They then finish the remaining work.
     loop {
         let now = shared.clock.now();
         let due = shared.node.groups_due(now);
@@ -404,7 +402,8 @@ pub(crate) fn catch_up(shared: &Arc<Shared>) -> oneshot::Receiver<()> {
 }
 
 impl Running {
-    /// Stops from the outside in: no new connections, the last answers, the metadata, the logs.
+    /// Shuts down from the outside in: stops accepting, sends the last responses, stops the controller and closes the
+    /// logs.
     async fn stop(self) -> Result<(), StopError> {
         let shared = Arc::clone(&self.shared);
         // The metadata of a new cluster may not list its members yet.
@@ -418,7 +417,7 @@ impl Running {
         if panicked { Err(StopError::Panicked) } else { Ok(()) }
     }
 
-    /// Ends all that works on the logs; whether anything of it has panicked.
+    /// Stops all threads that use the logs. Returns whether any of them panicked.
     async fn end_threads(self) -> bool {
         self.stop_accepting.notify_waiters();
         for acceptor in self.acceptors {
@@ -431,8 +430,8 @@ impl Running {
         for mailbox in &self.shared.mailboxes {
             mailbox.send([Message::Stop]);
         }
-        // The threads end by themselves; waiting for them must not stop the controller, whose
-        // answers their last requests may need.
+        // The threads exit on their own. Waiting for them must not stall the controller, because their last requests
+        // may need its responses.
         let joined = tokio::task::spawn_blocking(move || {
             workers.into_iter().map(JoinHandle::join).collect::<Vec<_>>()
         });

@@ -1,8 +1,8 @@
 //! The one place where a broker opens a connection to another broker.
 //!
-//! An address may have passed to another node or cluster while its name still leads there. So no caller gets a
-//! connection before the other end has named the expected cluster and node. Each attempt looks the name up again, and
-//! tries all its addresses.
+//! A host name may still resolve to an address that now belongs to another node or cluster. So callers get a connection
+//! only after the peer has identified itself as the expected cluster and node. Each attempt resolves the name again,
+//! and tries all its addresses.
 
 use crate::shared::Shared;
 use headwater_client::core::{Address, CallError, ConnectionConfig};
@@ -18,16 +18,17 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long a lookup and each address may take, unless `socket.connection.setup.timeout.ms` is set.
+/// The timeout for the DNS lookup and for connecting to each address, unless `socket.connection.setup.timeout.ms` is
+/// set.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a broker may take to name itself.
+/// How long a broker may take to identify itself.
 const IDENTITY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The resource type of a broker in DescribeConfigs.
 const BROKER_RESOURCE: i8 = 4;
 
-/// The beginnings of the brokers' client ids.
+/// The prefixes of the brokers' client ids.
 pub(crate) const CLIENT_ID_PREFIXES: [&str; 5] = [
     "headwater-replica-",
     "headwater-verifications-",
@@ -36,7 +37,7 @@ pub(crate) const CLIENT_ID_PREFIXES: [&str; 5] = [
     SHARES_CLIENT_ID_PREFIX,
 ];
 
-/// The beginning of the `client.id` of connections for share groups.
+/// The `client.id` prefix of connections for share groups.
 pub(crate) const SHARES_CLIENT_ID_PREFIX: &str = "headwater-shares-";
 
 /// The `client.id` of a broker's connection.
@@ -113,7 +114,7 @@ impl Target {
         })
     }
 
-    /// Opens a connection to this very broker. Cancel-safe.
+    /// Opens a connection to the target broker, and verifies its identity. Cancel-safe.
     pub async fn dial(
         &self,
         kind: PeerConnection,
@@ -122,7 +123,7 @@ impl Target {
         self.dial_as(client_id(self.me, kind), answer_bytes_max).await
     }
 
-    /// The same under any `client.id`.
+    /// Like `dial`, with the given `client.id`.
     pub async fn dial_as(
         &self,
         client_id: String,
@@ -130,7 +131,7 @@ impl Target {
     ) -> Result<Connection, PeerError> {
         let config = ConnectionConfig {
             client_id: Some(client_id.into()),
-            // The node sends the next request when it has carried out the last answer.
+            // No idle timeout: the node sends the next request only after it has processed the last response.
             idle_ms_max: u64::MAX,
             response_bytes_max: answer_bytes_max,
             ..ConnectionConfig::default()
@@ -192,7 +193,8 @@ impl Target {
         Err(PeerError::Stranger { at, found })
     }
 
-    /// A broker of release 0.1.0 does not name itself, but it refuses to describe the settings of another broker.
+    /// Whether the peer has another id than expected. A broker of release 0.1.0 does not identify itself, but it
+    /// rejects DescribeConfigs for another broker's id.
     async fn denies_its_id(&self, connection: &Connection) -> Result<bool, CallError> {
         let resource = DescribeConfigsResource {
             resource_type: BROKER_RESOURCE,

@@ -1,4 +1,4 @@
-//! Says in the log what the node has noted for whoever runs the broker.
+//! Logs the node's events for operators.
 
 use headwater_log::Recovered;
 use headwater_node::{CutRecords, Fact, GroupEvent, Node};
@@ -6,15 +6,15 @@ use headwater_types::{ErrorCode, PartitionIndex};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// A recovery that read less and cut nothing is told at debug level only: after a crash each of ten
-/// thousand partitions has one.
+/// A recovery that read fewer bytes and truncated nothing is logged only at debug level, because after a crash ten
+/// thousand partitions may each have one.
 const WALKED_BYTES_TOLD: u64 = 1 << 20;
 
 fn is_small(recovered: Recovered) -> bool {
     recovered.cut_bytes == 0 && recovered.walked_bytes < WALKED_BYTES_TOLD
 }
 
-/// The things that an internal topic holds.
+/// Names the kind of state that an internal topic stores.
 fn kept_in(topic: &str) -> &'static str {
     match topic {
         headwater_node::TRANSACTIONS_TOPIC => "transactions",
@@ -23,7 +23,7 @@ fn kept_in(topic: &str) -> &'static str {
     }
 }
 
-/// What operators look for when nobody reads: who came and went, and why others had to wait.
+/// Logs rebalances and removed members, which operators look for when a group stops consuming.
 fn tell_of_group(event: &GroupEvent) {
     match event {
         GroupEvent::RebalanceBegun { group, generation, cause } => tracing::info!(
@@ -44,7 +44,7 @@ fn tell_of_group(event: &GroupEvent) {
     }
 }
 
-/// What retention has taken from the partitions of a topic.
+/// The totals that retention has deleted from a topic's partitions.
 #[derive(Default)]
 struct Removed {
     partitions: BTreeSet<PartitionIndex>,
@@ -52,7 +52,7 @@ struct Removed {
     bytes: u64,
 }
 
-/// Logs all that the node has noted since the last call.
+/// Logs all events that the node has recorded since the last call.
 pub(crate) fn tell_news(node: &Node) {
     node.take_cuts().iter().for_each(tell_of_cut);
     for abort in node.take_mirror_aborts() {
@@ -85,7 +85,7 @@ fn tell_of_cut(CutRecords { replica, first, end, high_watermark, kept, .. }: &Cu
     );
 }
 
-/// One line a fact, and one a topic for what retention has removed.
+/// Logs one line per event, but only one line per topic for segments that retention deleted.
 fn tell(facts: Vec<Fact>) {
     let mut removed: BTreeMap<Arc<str>, Removed> = BTreeMap::new();
     for fact in facts {

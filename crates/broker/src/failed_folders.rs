@@ -1,9 +1,9 @@
-//! Gives up the replicas in a log folder that has failed, so that other brokers lead them.
+//! Gives up the replicas in a failed log directory, so that other brokers lead them.
 //!
-//! A failed sync takes a folder out of service until the next start. The broker tells the controller which folders are
-//! left. If none is left, the broker hands over all that it leads and stops, as Apache Kafka does. A broker without
-//! others has nobody to hand over to, and goes on with what it has. A broker that cannot tell the controller within
-//! `log.dir.failure.timeout.ms` stops too, because only then do others take over.
+//! A failed sync takes a log directory offline until the next start. The broker reports its remaining directories to
+//! the controller. If none remains, the broker hands over its leaderships and stops, as Apache Kafka does. A standalone
+//! broker cannot hand over, so it continues with what it has. A broker that cannot notify the controller within
+//! `log.dir.failure.timeout.ms` also stops, because only then do others take over.
 
 use crate::hand_over::hand_over;
 use crate::metadata::ask;
@@ -12,13 +12,13 @@ use headwater_node::start::{registration, registration_command};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// How often the folders are looked at. A command that was not carried out is repeated then.
+/// How often the log directories are checked. Each check also retries a failed command.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 
 /// How long the controller may take to answer.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Watches the folders for as long as the broker runs.
+/// Watches the log directories for as long as the broker runs.
 pub(crate) async fn give_up(shared: Arc<Shared>) {
     let mut turns = tokio::time::interval(LOOK_EVERY);
     let mut untold_since = None;
@@ -49,7 +49,7 @@ pub(crate) async fn give_up(shared: Arc<Shared>) {
         }
         if let Some(controller) = shared.controller.get() {
             let telling = ask(controller, registration_command(node, left));
-            // The next look repeats it.
+            // After a failure, the next check retries.
             let _ = tokio::time::timeout(ANSWER_TIMEOUT, telling).await;
         }
     }

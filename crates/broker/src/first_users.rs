@@ -1,4 +1,4 @@
-//! Gathers the SCRAM users that a new cluster begins with, from formatted folders and from the settings.
+//! Collects a new cluster's initial SCRAM users from formatted log directories and from the settings.
 
 use crate::start::StartError;
 use headwater_log::FolderError;
@@ -13,11 +13,11 @@ use std::path::Path;
 const FILE_BYTES_MAX: u64 = 16 << 20;
 const SALT_BYTES: usize = 16;
 
-/// Derives their keys. A later entry replaces an earlier one.
+/// Collects the initial users and derives their keys. A later entry replaces an earlier one.
 pub(crate) fn gather(server: &ServerConfig) -> Result<Vec<ScramChange>, StartError> {
     let mut users = Vec::new();
     let folders: BTreeSet<_> = server.log_dirs.iter().chain([&server.metadata_log_dir]).collect();
-    // The start judges a folder that cannot be read when it opens it.
+    // Skip an unreadable directory here. Startup deals with it when it opens the directory.
     for file in
         folders.iter().map(|folder| folder.join(FirstUser::FILE)).filter(|file| file.is_file())
     {
@@ -43,7 +43,7 @@ fn read(path: &Path) -> Result<Vec<ScramChange>, String> {
     FirstUser::from_file(&bytes).ok_or_else(|| "it is damaged".to_owned())
 }
 
-/// Names the first users that the cluster lacks. The node must have current metadata.
+/// Warns about initial users that the cluster lacks. The node must have current metadata.
 pub(crate) fn warn_of_missing(node: &Node) {
     for ScramChange { user, hash, .. } in &node.server().first_credentials {
         if node.view().image.scram(*hash, user).is_none() {

@@ -1,23 +1,22 @@
-//! How much memory half-received requests may take.
+//! Limits the memory of partly received requests.
 //!
-//! A request's length is claimed before its bytes arrive. What is small is read into a buffer that
-//! all connections of a worker share. What is larger than [`SMALL_FRAME_MAX`] needs room in a pool
-//! first, by the length it claims; what is larger than [`MEDIUM_FRAME_MAX`] needs one of a few
-//! places, so that giants, real or claimed, starve only one another. Whoever holds room must send
-//! at [`LEAST_RATE_BYTES_PER_S`] or is cut off.
+//! A request declares its length before its bytes arrive. Small frames are read into a buffer that all connections of a
+//! worker share. A frame larger than [`SMALL_FRAME_MAX`] must first reserve its declared length in a pool. A frame
+//! larger than [`MEDIUM_FRAME_MAX`] needs one of a few slots, so that huge frames, real or only declared, starve only
+//! each other. A client with a reservation must send at [`LEAST_RATE_BYTES_PER_S`], or it is disconnected.
 
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// Largest frame that needs no room of its own, in bytes.
+/// The largest frame that needs no reservation, in bytes.
 pub(crate) const SMALL_FRAME_MAX: usize = 64 * 1024;
 /// Largest frame that is charged to the pool, in bytes.
 pub(crate) const MEDIUM_FRAME_MAX: usize = 2 * 1024 * 1024;
 /// Size of the pool, in bytes.
 const POOL_BYTES: usize = 128 * 1024 * 1024;
-/// How many frames above [`MEDIUM_FRAME_MAX`] may be under way at once.
+/// How many frames above [`MEDIUM_FRAME_MAX`] may be received at once.
 const GIANTS_MAX: usize = 4;
-/// The slowest a sender may be while it holds room.
+/// The minimum rate of a sender that holds a reservation.
 const LEAST_RATE_BYTES_PER_S: u64 = 256 * 1024;
 /// Time that every sender has, however small its frame.
 const GRACE_MS: u64 = 30_000;
@@ -27,7 +26,7 @@ const UNIT_BYTES: usize = 1024;
 const _: () = assert!(SMALL_FRAME_MAX < MEDIUM_FRAME_MAX && MEDIUM_FRAME_MAX < POOL_BYTES);
 const _: () = assert!(POOL_BYTES / UNIT_BYTES < u32::MAX as usize);
 
-/// The pool and the places.
+/// The memory pool for medium frames, and the slots for huge ones.
 pub(crate) struct FrameBudget {
     pool: Arc<Semaphore>,
     giants: Arc<Semaphore>,
@@ -41,8 +40,8 @@ impl FrameBudget {
         }
     }
 
-    /// Waits for room for a frame of `length` bytes, first come, first served; `None` where none is
-    /// needed.
+    /// Reserves memory for a frame of `length` bytes, first come, first served. Returns `None` if the frame needs no
+    /// reservation.
     pub fn room_for(
         &self,
         length: usize,
@@ -73,17 +72,18 @@ pub(crate) struct FrameClock {
 }
 
 impl FrameClock {
-    /// The broker waits for more of the frame.
+    /// Starts the clock, unless it is running: the broker is waiting for more of the frame.
     pub fn run(&mut self, now_ms: u64) {
         self.begun_ms.get_or_insert(now_ms);
     }
 
-    /// The frame has come, or the broker reads nothing for now. The sender has its full time again afterwards.
+    /// Resets the clock when the frame is complete or the broker pauses reading. The sender gets its full time again
+    /// afterwards.
     pub fn stop(&mut self) {
         self.begun_ms = None;
     }
 
-    /// Whether the sender of a frame of `length` bytes has taken too long; `None` while the clock stands.
+    /// Whether the sender of a frame of `length` bytes has taken too long. `None` while the clock is stopped.
     pub fn has_run_out(&self, length: usize, now_ms: u64) -> Option<bool> {
         let taken_ms = now_ms.saturating_sub(self.begun_ms?);
         Some(taken_ms > frame_time_max_ms(length))
@@ -103,7 +103,7 @@ mod tests {
         }
     }
 
-    /// The room, if it is there at once.
+    /// Returns the reservation if it is granted at once.
     fn room_now(budget: &FrameBudget, length: usize) -> Option<OwnedSemaphorePermit> {
         budget.room_for(length).and_then(poll).flatten()
     }

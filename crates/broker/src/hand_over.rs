@@ -1,5 +1,5 @@
-//! A controlled shutdown: the broker has others lead its partitions, and serves until they know it. Otherwise they would
-//! send clients to a closed port.
+//! Controlled shutdown: the broker hands its leaderships to other brokers, and keeps serving until they have applied
+//! the change. Otherwise they would send clients to a closed port.
 
 use crate::dial::{PeerError, Target, call};
 use crate::metadata::insist;
@@ -22,16 +22,17 @@ const SPREAD_TIMEOUT: Duration = Duration::from_secs(2);
 /// Both waits grow by this for each partition of the cluster, because every node applies the decision.
 const TIME_PER_PARTITION: Duration = Duration::from_micros(200);
 
-/// How often it asks them.
+/// How often the broker polls the other brokers.
 const ASK_EVERY: Duration = Duration::from_millis(5);
 
-/// How long it waits after a failure before it connects again.
+/// The backoff before the broker reconnects after a failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// Bytes of an answer. The largest lists all brokers.
+/// The maximum size of a response. The largest one lists all brokers.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
 
-/// Hands the partitions over. Without an answer the broker stops all the same, and its session ends.
+/// Hands over the partition leaderships. If the controller does not respond, the broker stops anyway and its session
+/// expires.
 pub(crate) async fn hand_over(shared: &Arc<Shared>) {
     let grace = shared.interference.hand_over_grace();
     let Some(controller) = shared.controller.get().filter(|own| own.failure().is_none()) else {
@@ -52,7 +53,7 @@ pub(crate) async fn hand_over(shared: &Arc<Shared>) {
     let work = TIME_PER_PARTITION * partitions;
     let mut decision = std::pin::pin!(insist(shared, controller, &leaving));
     let mut decided = timeout(DECISION_TIMEOUT + grace, &mut decision).await;
-    // Without an active controller nobody works on it.
+    // Wait longer only if there is an active controller that may be working on the command.
     if decided.is_err() && controller.quorum().leader.is_some() {
         decided = timeout(work, decision).await;
     }
@@ -98,7 +99,7 @@ async fn until_confirmed(shared: Arc<Shared>, broker: BrokerId, end: EndOffset, 
     }
 }
 
-/// Asks a broker until its metadata reaches `end`. As in Kafka, the epoch of the features is that offset.
+/// Polls a broker until its metadata offset reaches `end`. As in Kafka, `finalized_features_epoch` is that offset.
 async fn until_applied(target: &Target, end: EndOffset, limit: Duration) -> Result<(), PeerError> {
     let connection = target.dial(PeerConnection::Reports, ANSWER_BYTES_MAX).await?;
     let request = ApiVersionsRequest {
@@ -134,7 +135,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_others_know_the_new_leaders_when_a_broker_has_stopped() {
-        // On a slow machine no session may end, and the broker must not give up its hand-over.
+        // Even on a slow machine, no session may expire and the hand-over must not time out.
         let mut cluster = TestCluster::start_with(3, [("broker.session.timeout.ms", "86400000")]);
         let interference = &cluster.broker(2).interference;
         interference.hand_over_grace_ms.store(300_000, Ordering::Relaxed);

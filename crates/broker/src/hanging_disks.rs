@@ -1,6 +1,6 @@
-//! Notices a disk that hangs, and tells the controller and the operator. The active controller decides what follows.
+//! Detects a hung disk, and reports it to the controller and the operator. The active controller decides how to react.
 //!
-//! One thread probes the folders, and may hang with them. Another one only looks, and never touches a disk.
+//! One thread probes the directories, and may hang with them. Another thread only monitors, and never touches a disk.
 
 use crate::shared::Shared;
 use headwater_controller::{ControllerHandle, DiskWatch};
@@ -11,27 +11,27 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The file of a probe. It loses its name at once, so no backup or tool meets it.
+/// The file that a probe writes. It is unlinked at once, so no backup or tool sees it.
 const PROBE_FILE: &str = ".headwater-probe";
 
 /// The state of a node's disks, as its threads share it.
 #[derive(Default)]
 pub(crate) struct HangingDisks {
-    /// The number and the folder of the open probe.
+    /// The sequence number and directory of the in-flight probe.
     probe: Mutex<Option<(u64, PathBuf)>>,
-    /// The file or folder that has hung, until the disks work again.
+    /// The file or directory that hung. Cleared when the disks work again.
     culprit: Mutex<Option<PathBuf>>,
 }
 
 impl HangingDisks {
-    /// The reason why the node is not ready, if a disk is one.
+    /// The reason why the node is not ready, if a hung disk is the cause.
     pub fn obstacle(&self) -> Option<String> {
         let culprit = self.culprit.lock();
         Some(format!("a disk hangs, or did so a moment ago: {}", culprit.as_ref()?.display()))
     }
 }
 
-/// Looks at the open operations for as long as the node runs.
+/// Monitors the in-flight disk operations for as long as the node runs.
 pub(crate) async fn watch(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
     let Some(controller) = shared.controller.get() else { return };
     let limit_ms = shared.node.view().settings.disk_hang_timeout_ms;
@@ -44,10 +44,10 @@ pub(crate) async fn watch(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
         let (probe, sync) = (probe.lock().clone(), disk.oldest_sync());
         let sync = sync.filter(|(_, path)| !is_given_up(&shared, path));
         let health = watch.look(number(&probe), number(&sync));
-        // A sync that has begun since the last look may be one of a working disk.
+        // A sync that began after the last check may belong to a healthy disk.
         let is_old = std::mem::replace(&mut last_sync, number(&sync)) == number(&sync);
         let sync = sync.filter(|(_, path)| is_old && !path.ends_with(PROBE_FILE));
-        // The log comes last, because it may lie on the same disk.
+        // Notify the controller before logging, because the log output may be on the same disk.
         controller.note_disk(health);
         if health.works() && culprit.lock().take().is_some() {
             tracing::info!("the disks work again");
@@ -66,7 +66,7 @@ pub(crate) async fn watch(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
     }
 }
 
-/// Writes to each folder again and again, so that an idle disk also shows whether it works. It blocks its thread.
+/// Writes to each directory periodically, so that an idle disk also shows whether it works. Blocks its thread.
 pub(crate) async fn probe(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
     let server = shared.node.server();
     let folders = server.log_dirs.iter().chain([&server.metadata_log_dir]);
@@ -75,21 +75,21 @@ pub(crate) async fn probe(shared: Arc<Shared>, disk: Arc<dyn Disk>) {
     let mut number = 0;
     loop {
         tokio::time::sleep(DiskWatch::PROBE_EVERY).await;
-        // A single node has nobody to hand over to, so its disks may sleep.
+        // A single node cannot hand over to another, so let its disks sleep.
         if !shared.controller.get().is_some_and(has_others) {
             continue;
         }
         for (folder, file) in files.iter_mut().filter(|(path, _)| !is_given_up(&shared, path)) {
             number += 1;
             *shared.disks.probe.lock() = Some((number, PathBuf::clone(folder)));
-            // An error is an answer too. The logs notice a full or broken disk by themselves.
+            // An error also shows that the disk does not hang. The logs detect a full or broken disk themselves.
             *file = write_and_sync(&*disk, folder, file.take(), number).ok();
             *shared.disks.probe.lock() = None;
         }
     }
 }
 
-/// Whether a path lies in a log folder that is out of service. The node can work without that disk.
+/// Whether a path is in an offline log directory. The node can work without that disk.
 fn is_given_up(shared: &Shared, path: &Path) -> bool {
     let mut failed = shared.node.folders().iter().filter(|folder| folder.has_failed());
     !path.starts_with(&shared.node.server().metadata_log_dir)

@@ -4,10 +4,10 @@ use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::runtime::RuntimeMetrics;
 
-/// Two looks within this time get the same answer, so that several scrapers do not spoil each other's.
+/// Two scrapes within this interval get the same value, so that several scrapers do not distort each other's samples.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// The worker threads' runtimes, and how busy they were when somebody last looked.
+/// The worker threads' runtimes, and how busy they were at the last sample.
 #[derive(Debug, Default)]
 pub(crate) struct Idleness {
     runtimes: Mutex<Vec<RuntimeMetrics>>,
@@ -17,7 +17,7 @@ pub(crate) struct Idleness {
 #[derive(Clone, Copy, Debug, Default)]
 struct Look {
     at: Duration,
-    /// Of all workers together, since the start.
+    /// The total busy time of all workers since startup.
     busy: Duration,
     idle_share: f64,
 }
@@ -34,12 +34,12 @@ impl Look {
 }
 
 impl Idleness {
-    /// Takes in a worker's runtime, which has one thread.
+    /// Registers a worker's single-threaded runtime.
     pub fn watch(&self, runtime: RuntimeMetrics) {
         self.runtimes.lock().push(runtime);
     }
 
-    /// From 0 (all are busy) to 1 (all wait), since the last look; `elapsed` is the time since the
+    /// The idle ratio since the last sample, from 0 (all busy) to 1 (all idle). `elapsed` is the time since the
     /// broker's start.
     pub fn share(&self, elapsed: Duration) -> f64 {
         let runtimes = self.runtimes.lock();

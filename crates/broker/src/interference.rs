@@ -1,5 +1,5 @@
-//! What a test does to a running broker from outside. Every broker can be interfered with; only
-//! [`crate::testing`] does it. A broker whose disk hangs also cuts its own connections this way.
+//! Fault injection into a running broker. Every broker has these hooks, but only [`crate::testing`] injects faults. A
+//! broker with a hung disk also uses them to drop its own connections.
 
 use crate::testing::{Api, refuse};
 use bytes::Bytes;
@@ -10,30 +10,31 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
-/// How often a paused task looks whether it may go on.
+/// How often a paused task checks whether it may resume.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
-/// The wishes of a test. They outlive the broker, so that they hold for the next one on its folder.
+/// The faults that a test has injected. They outlive the broker, so they still apply after a restart on the same
+/// directory.
 #[derive(Debug, Default)]
 pub(crate) struct Interference {
     /// How far the clocks are ahead of the machine's, in ms.
     pub ahead_ms: Arc<AtomicU64>,
     /// How much longer than usual each step of a controlled shutdown may take, in ms.
     pub hand_over_grace_ms: AtomicU64,
-    /// Whether nothing is read from connections nor sent on them.
+    /// Whether reads and writes on connections are paused.
     paused: AtomicBool,
-    /// Whether the broker ends without a word to anybody.
+    /// Whether the broker stops without notifying other nodes.
     killed: AtomicBool,
     /// How long requests wait before they are handled, in ms.
     delay_ms: AtomicU64,
-    /// How often all connections were cut.
+    /// The number of times that all connections were dropped.
     cuts: AtomicU64,
-    /// Whether there are refusals, for those who must not wait for the lock.
+    /// Whether `refusals` has entries, so that requests can skip the lock.
     refuses: AtomicBool,
     refusals: Mutex<Vec<Refusal>>,
 }
 
-/// The next requests of an API are refused.
+/// An injected error for the next requests of an API.
 #[derive(Debug)]
 struct Refusal {
     api: Api,
@@ -92,7 +93,7 @@ impl Interference {
         self.cuts.fetch_add(1, Ordering::Release);
     }
 
-    /// A connection that has seen another number is cut.
+    /// A connection closes itself when this count differs from the one at its start.
     pub fn cuts(&self) -> u64 {
         self.cuts.load(Ordering::Acquire)
     }
@@ -103,7 +104,7 @@ impl Interference {
         self.refuses.store(true, Ordering::Release);
     }
 
-    /// The answer to a request that is to be refused.
+    /// Returns the error response if a test has injected an error for this request.
     pub fn refusal_of(&self, frame: &Bytes) -> Option<Reply> {
         if !self.refuses.load(Ordering::Acquire) {
             return None;

@@ -1,4 +1,4 @@
-//! A few threads for work that may block for long: opening, deleting, measuring folders.
+//! A small thread pool for work that may block for a long time: opening, deleting and measuring directories.
 
 use headwater_node::{Outbox, Task};
 use parking_lot::Mutex;
@@ -8,18 +8,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{Receiver, SendError, Sender, channel};
 use std::thread::JoinHandle;
 
-/// How a pool of threads is made.
+/// The settings of a thread pool.
 pub(crate) struct JobOptions {
-    /// How many threads at most. One is there from the start, others come when it is busy.
+    /// The maximum number of threads. The pool starts with one, and grows when all are busy.
     pub threads: usize,
-    /// Begins their names.
+    /// The prefix of the thread names.
     pub name: &'static str,
-    /// Jobs that may queue; beyond it a job runs on the thread that brought it, which slows whoever
-    /// asks for too much.
+    /// The maximum number of queued jobs. Beyond it a job runs on the caller's thread, which applies backpressure.
     pub queued_max: usize,
 }
 
-/// What to run, and what to do with what it came to.
+/// A job together with its completion callback.
 type Work = Box<dyn FnOnce() + Send>;
 
 /// The threads and their queue.
@@ -30,7 +29,7 @@ pub(crate) struct Jobs {
     threads: Mutex<Vec<JoinHandle<()>>>,
 }
 
-/// What the threads share.
+/// The state that the threads share.
 struct Crew {
     work: Mutex<Receiver<Work>>,
     /// Work that no thread has taken yet.
@@ -66,13 +65,13 @@ impl Jobs {
         Ok(())
     }
 
-    /// Has another thread come where all are busy and there may be more.
+    /// Starts another thread if all are busy and the pool is below its limit.
     fn call_for_help(&self) {
         if self.crew.queued.load(Ordering::Relaxed) <= self.crew.idle.load(Ordering::Relaxed) {
             return;
         }
         let mut threads = self.threads.lock();
-        // None is left when the pool has stopped.
+        // A stopped pool has no threads, and must not get a new one.
         if (1..self.options.threads).contains(&threads.len())
             && let Err(error) = self.add_thread(&mut threads)
         {
@@ -80,7 +79,7 @@ impl Jobs {
         }
     }
 
-    /// Runs a task soon and hands what it asks for to `done`, on the task's thread.
+    /// Queues a task, and passes its effects to `done` on the task's thread.
     pub fn run_task(&self, task: Task, done: impl FnOnce(&mut Outbox) + Send + 'static) {
         self.queue(Box::new(move || {
             let mut out = Outbox::new();
@@ -139,7 +138,7 @@ mod tests {
     use super::*;
     use std::sync::mpsc::channel;
 
-    /// Only a failing test waits for this long.
+    /// Only a failing test reaches this timeout.
     const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(120);
 
     fn jobs(queued_max: usize) -> Jobs {

@@ -1,6 +1,6 @@
 //! Fetches the keys that verify OAuth tokens (KIP-768), from a file or by HTTP.
 //!
-//! No login waits for a fetch, and only the settings say where it goes. If a fetch fails, the old keys stay in use.
+//! No login waits for a fetch, and only the settings determine the URL. If a fetch fails, the old keys stay in use.
 
 use headwater_client::internal::ExponentialBackoff;
 use headwater_client::{Security, http};
@@ -15,16 +15,16 @@ use tokio::time::{Instant, sleep};
 /// The largest key set.
 const BYTES_MAX: usize = 1 << 20;
 
-/// How often the broker reads a file again, or looks whether a fetch is due.
+/// How often the broker rereads a key file, or checks whether a fetch is due.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// The least time between two fetches for unknown keys. Any stranger can cause those.
+/// The minimum time between two fetches for unknown keys, because any unauthenticated client can trigger them.
 const EXTRA_FETCH_PAUSE: Duration = Duration::from_secs(10);
 
-/// The first wait after a failure, if the settings ask for less.
+/// The lower bound on the first backoff after a failure.
 const BACKOFF_LEAST: Duration = Duration::from_millis(10);
 
-/// Gives the server its first keys, if they are in a file.
+/// Loads the server's initial keys, if they are in a file.
 pub(crate) fn read_file(server: &Server) -> Result<(), String> {
     let Some(path) = server.settings().jwks().and_then(|source| path_of(&source.url)) else {
         return Ok(());
@@ -32,7 +32,7 @@ pub(crate) fn read_file(server: &Server) -> Result<(), String> {
     install(server, read(&path))
 }
 
-/// Gives the server its first keys. As in Kafka, the retries end after `retry.backoff.max.ms`.
+/// Fetches the server's initial keys. As in Kafka, the retries end after `retry.backoff.max.ms`.
 pub(crate) async fn fetch_first(server: &Server) -> Result<(), String> {
     let Some(source) = server.settings().jwks() else { return Ok(()) };
     let (begun, limit) = (Instant::now(), source.retry_backoff_max);
@@ -71,7 +71,7 @@ pub(crate) async fn keep_fresh(listener: String, server: Arc<Server>) {
     }
 }
 
-/// A set without usable keys replaces the old one too, because the provider has withdrawn those.
+/// Even a set without usable keys replaces the old one, because the provider has withdrawn the old keys.
 fn install(server: &Server, jwks: io::Result<Vec<u8>>) -> Result<(), String> {
     let problem = match jwks.and_then(|jwks| server.set_keys(&jwks).map_err(io::Error::other)) {
         Ok(0) => "it has no signing key of RSA with 2048 bits or more, P-256, P-384 or Ed25519"

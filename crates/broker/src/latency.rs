@@ -1,46 +1,46 @@
 //! How long requests take, by API: TotalTimeMs of Kafka's RequestMetrics, and the parts that it consists of.
 //!
-//! Every worker counts for itself, so that counting is a few additions to memory that no other thread
-//! writes. Whoever looks at the metrics adds them up.
+//! Each worker has its own counters, so recording is a few additions to memory that no other thread writes. A scrape
+//! adds them up.
 
 use headwater_protocol::ApiKey;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
-/// Times are counted in steps of an eighth of a power of two: what is told is off by 6 % at most.
+/// The histogram has eight buckets (steps) per power of two, so a reported time is off by at most 6 %.
 const STEPS_LOG2: u32 = 3;
-/// As many steps as times of 32 bits need: 71 minutes in us. What takes longer counts as that.
+/// The number of buckets for 32-bit times in us, which reach 71 minutes. Longer times go into the last bucket.
 const STEPS: usize = ((u32::BITS - STEPS_LOG2 + 1) << STEPS_LOG2) as usize;
-/// Percentiles are those of the last one to two spans of this length.
+/// Percentiles cover the last one to two windows of this length.
 const SPAN_US: u64 = 120_000_000;
-/// The largest number that an API of Kafka has. Our own APIs are not measured.
+/// The upper bound on Kafka's API keys. Headwater's own APIs are not measured.
 const API_KEY_MAX: usize = 127;
 
-/// What is measured of each request, by the names that the exporter gives. All but the first add up to the
-/// first. Kafka also has ResponseQueueTimeMs: here the thread that has an answer sends it.
+/// The times measured for each request, under the exporter's names. The first is the sum of the others. Kafka also has
+/// ResponseQueueTimeMs, but here the thread that has a response sends it.
 pub(crate) const MEASURED: [&str; 5] =
     ["totaltimems", "requestqueuetimems", "localtimems", "remotetimems", "responsesendtimems"];
 
-/// What one worker has counted, by the number of the API. What was never asked takes no memory.
+/// One worker's counters, by API key. An API that was never called allocates nothing.
 pub(crate) struct Latencies([OnceLock<Box<Times>>; API_KEY_MAX + 1]);
 
-/// A request that is not answered yet. Times are in us since the start.
+/// The timestamps of an in-flight request, in us since the broker's start.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Taken {
-    /// The number of its API.
+    /// The request's API key.
     pub api_key: i16,
-    /// When all of it had come.
+    /// When the request was fully received.
     pub came_us: u64,
     /// When its handler began.
     pub begun_us: u64,
-    /// When its handler ended, with an answer or with something to wait for.
+    /// When its handler returned, either with a response or to park the request.
     pub handled_us: u64,
-    /// When its answer was there and it was the answer's turn.
+    /// When its response was ready and next in order.
     pub ready_us: u64,
 }
 
 impl Taken {
-    /// As [`MEASURED`] has it, for a request whose answer has just been sent.
+    /// The times of a request whose response has just been sent, in the order of [`MEASURED`].
     fn times_us(&self, sent_us: u64) -> [u64; MEASURED.len()] {
         let Self { came_us, begun_us, handled_us, ready_us, .. } = *self;
         [
@@ -57,30 +57,30 @@ impl Taken {
 /// How long the requests of one API took.
 struct Times {
     count: AtomicU64,
-    /// Requests whose answers are waited for.
+    /// The number of requests that wait for a response.
     waiting: AtomicU64,
-    /// Which span of time since the start each place in [`Spread::spans`] is of. Those with even and with odd
-    /// numbers take turns.
+    /// The number of the time window that each entry of [`Spread::spans`] holds. One entry holds the even windows, and
+    /// the other the odd ones.
     span_numbers: [AtomicU64; 2],
-    /// By place in [`MEASURED`].
+    /// In the order of [`MEASURED`].
     spreads: [Spread; MEASURED.len()],
 }
 
-/// How one of the [`MEASURED`] times is spread.
+/// The distribution of one of the [`MEASURED`] times.
 struct Spread {
     sum_us: AtomicU64,
-    /// How many took so long, by [`step_of`].
+    /// The request counts of each window, indexed by [`step_of`].
     spans: [[AtomicU32; STEPS]; 2],
 }
 
-/// The requests of one API, as all workers have counted them.
+/// The statistics of one API, summed over all workers.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Summary {
-    /// Answered since the start.
+    /// Requests completed since startup.
     pub count: u64,
-    /// Waiting for their answers now.
+    /// Requests that currently wait for a response.
     pub waiting: u64,
-    /// By place in [`MEASURED`].
+    /// In the order of [`MEASURED`].
     pub measured: [Measured; MEASURED.len()],
 }
 
@@ -89,7 +89,7 @@ pub(crate) struct Summary {
 pub(crate) struct Measured {
     /// The average since the start, in ms.
     pub mean_ms: f64,
-    /// By [`step_of`], of late.
+    /// The counts of recent requests, indexed by [`step_of`].
     steps: Vec<u64>,
 }
 
@@ -100,21 +100,21 @@ impl Default for Latencies {
 }
 
 impl Latencies {
-    /// A request has just been answered.
+    /// Records a request whose response has just been sent.
     pub fn count(&self, request: Taken, now_us: u64) {
         if let Some(times) = self.of(request.api_key) {
             times.count(request, now_us);
         }
     }
 
-    /// A request begins to wait for its answer.
+    /// Counts a request as waiting for its response.
     pub fn begin_wait(&self, api_key: i16) {
         if let Some(times) = self.of(api_key) {
             add(&times.waiting, 1);
         }
     }
 
-    /// It has its answer, or its connection is gone.
+    /// Stops counting a request as waiting, because its response is ready or its connection has closed.
     pub fn end_wait(&self, api_key: i16) {
         if let Some(times) = self.of(api_key) {
             let waiting = times.waiting.load(Ordering::Relaxed);
@@ -127,7 +127,7 @@ impl Latencies {
         Some(place.get_or_init(Box::default))
     }
 
-    /// What all workers together have counted, by the name of the API.
+    /// Sums the counters of all workers, by API name.
     pub fn summaries(workers: &[Self], now_us: u64) -> Vec<(&'static str, Summary)> {
         let summary = |key: &ApiKey| {
             let place = usize::try_from(key.code()).ok()?;
@@ -139,7 +139,7 @@ impl Latencies {
     }
 }
 
-/// Adds to a figure that only this thread writes.
+/// Adds to a counter that only this thread writes.
 fn add(figure: &AtomicU64, more: u64) {
     figure.store(figure.load(Ordering::Relaxed).wrapping_add(more), Ordering::Relaxed);
 }
@@ -169,7 +169,7 @@ impl Times {
             && of_span.load(Ordering::Relaxed) != number
         {
             of_span.store(number, Ordering::Relaxed);
-            // Who looks just now may see some of the old ones: they were true, too.
+            // A concurrent scrape may see some old counts. That is harmless, because they are real samples too.
             let steps = self.spreads.iter().filter_map(|spread| spread.spans.get(place)).flatten();
             steps.for_each(|step| step.store(0, Ordering::Relaxed));
         }
@@ -182,7 +182,7 @@ impl Times {
         }
     }
 
-    /// The places of the spans that are not over for long.
+    /// The indexes of the entries that hold the current or the previous window.
     fn late(&self, now_us: u64) -> impl Iterator<Item = usize> + '_ {
         let is_late =
             move |number: &AtomicU64| number.load(Ordering::Relaxed) + 1 >= now_us / SPAN_US;
@@ -192,7 +192,7 @@ impl Times {
 }
 
 impl Summary {
-    /// `None` where nothing was ever answered.
+    /// Returns `None` if no request has completed and none is waiting.
     fn of(workers: &[&Times], now_us: u64) -> Option<Self> {
         let sum = |figure: fn(&Times) -> &AtomicU64| -> u64 {
             workers.iter().map(|times| figure(times).load(Ordering::Relaxed)).sum()
@@ -216,8 +216,7 @@ impl Summary {
 }
 
 impl Measured {
-    /// What so large a share of the requests of late did not take longer than, in ms; 0 where there
-    /// were none.
+    /// The `share` quantile of recent requests in ms, or 0 if there were none.
     pub fn quantile_ms(&self, share: f64) -> f64 {
         let all: u64 = self.steps.iter().sum();
         let wanted = ((all as f64 * share).ceil() as u64).max(1);
@@ -230,14 +229,14 @@ impl Measured {
     }
 }
 
-/// The number of the step that a time falls on. Up to 2^[`STEPS_LOG2`] each us has its own.
+/// The bucket index of a time. Up to 2^[`STEPS_LOG2`], each microsecond has its own bucket.
 fn step_of(took_us: u64) -> usize {
     let took_us = u32::try_from(took_us).unwrap_or(u32::MAX);
     let octave = took_us.checked_ilog2().unwrap_or(0).saturating_sub(STEPS_LOG2);
     ((octave << STEPS_LOG2) + (took_us >> octave)) as usize
 }
 
-/// What stands in the middle of a step's times, in us.
+/// The midpoint of a bucket, in us.
 fn middle_us(step: usize) -> f64 {
     let octave = (step >> STEPS_LOG2).saturating_sub(1);
     let first = ((step - (octave << STEPS_LOG2)) as u64) << octave;
@@ -268,7 +267,7 @@ mod tests {
         assert_eq!(step_of(u64::MAX), STEPS - 1);
     }
 
-    /// A fetch that was answered then, after so long.
+    /// A fetch that took `took_us` and completed at `now_us`.
     fn fetch(took_us: u64, now_us: u64) -> (Taken, u64) {
         let came_us = now_us - took_us;
         let taken =

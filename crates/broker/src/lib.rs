@@ -29,8 +29,8 @@
 //! | mirror (from the first mirror on) | copies records, offsets and settings from other clusters |
 //! | tier and upload (with tiered storage; all but one on demand) | call the store; the stop does not wait for them |
 //!
-//! A panic while a request is handled or resumed closes its connection. After any other panic, or without its
-//! metadata, the broker stops and says why.
+//! A panic while a request is handled or resumed closes its connection. After any other panic, or if it cannot store
+//! its metadata, the broker stops and reports the cause.
 //!
 //! ## Memory
 //!

@@ -1,7 +1,7 @@
 //! The connections that wait for `max.connections` on a listener which clients and brokers share.
 //!
-//! They cannot wait in the listener's backlog, because replication would wait behind them. So the broker accepts
-//! them, and looks at the `client.id` of their first request. A false id gains only one of a few reserved places.
+//! They cannot wait in the listener's backlog, because replication would wait behind them. So the broker accepts them,
+//! and checks the `client.id` of their first request. A forged id gains only one of a few reserved slots.
 
 use crate::dial::CLIENT_ID_PREFIXES;
 use headwater_security::tls::NODE_MARK;
@@ -12,19 +12,19 @@ use tokio::net::TcpStream;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::task::{AbortHandle, JoinSet};
 
-/// Connections that may wait. A further one closes the oldest.
+/// The maximum number of waiting connections. One more closes the oldest.
 const WAITING_MAX: usize = 256;
 
 /// Bytes of a frame before the text of its client id: length, API, version, correlation id, and the text's length.
 const CLIENT_ID_AT: usize = 14;
 
-/// Bytes that hold the longest beginning of a broker's client id, or its first message of TLS.
+/// Enough bytes for the longest prefix of a broker's client id, or for its TLS ClientHello.
 const PEEKED_BYTES: usize = 2048;
 
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 
-/// How long the rest of a first message of TLS is waited for.
+/// How long to wait for the rest of a TLS ClientHello.
 const SECOND_PACKET_TIME: Duration = Duration::from_millis(200);
 
 /// A task for each waiting connection. All of them end when the lobby is dropped.
@@ -40,12 +40,12 @@ impl Lobby {
         self.oldest_first.iter().all(AbortHandle::is_finished)
     }
 
-    /// Waits until the connections that came earlier have left.
+    /// Waits until all earlier connections have left the queue.
     pub fn turn(&self) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
         Arc::clone(&self.turn).lock_owned()
     }
 
-    /// Runs the wait of a connection.
+    /// Spawns the task of a waiting connection.
     pub fn enter(&mut self, wait: impl Future<Output = ()> + Send + 'static) {
         while self.tasks.try_join_next().is_some() {}
         self.oldest_first.retain(|task| !task.is_finished());

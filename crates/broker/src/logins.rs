@@ -13,11 +13,11 @@ use tokio::task::JoinSet;
 /// How long a connection may stay without a login, in ms.
 pub(crate) const LOGIN_TIME_MAX_MS: u64 = 60_000;
 
-/// The largest frame before a login, whatever `sasl.server.max.receive.size` allows. With larger ones strangers could
-/// claim all the room that producers need. Only Kerberos has such messages.
+/// The largest frame before a login, whatever `sasl.server.max.receive.size` allows. With larger frames,
+/// unauthenticated clients could reserve all the memory that producers need. Only Kerberos has larger messages.
 pub(crate) const LOGIN_FRAME_BYTES_MAX: usize = SMALL_FRAME_MAX - PREFIX_BYTES;
 
-/// The listeners that need a login, by name. Those of the controller are among them.
+/// The listeners that need a login, by name, including the controller's.
 pub(crate) struct Logins(BTreeMap<String, Arc<SaslListener>>);
 
 impl Logins {

@@ -1,4 +1,4 @@
-//! How one thread hands something to a worker: a queue and a wake-up.
+//! Passes messages from other threads to a worker, with a queue and a wake-up.
 
 use crate::places::Place;
 use headwater_node::{Ticket, Wake};
@@ -8,45 +8,45 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::Notify;
 
-/// What a worker is told from outside.
+/// A message to a worker.
 pub(crate) enum Message {
-    /// A connection that the acceptor dealt to this worker.
+    /// A connection that the acceptor assigned to this worker.
     Accepted {
         /// The socket, non-blocking.
         stream: TcpStream,
         /// Name of the listener that accepted it.
         listener: Arc<str>,
-        /// Who connected.
+        /// The client's address.
         peer: SocketAddr,
-        /// Its place among all connections.
+        /// Its slot under the connection limits.
         place: Place,
     },
-    /// A parked request has something to look at.
+    /// Wakes a parked request.
     Resume(Ticket, Wake),
-    /// A test has interfered: every connection and every deadline is looked at.
+    /// Recheck every connection and every deadline, for example after a test has injected a fault.
     LookAgain,
-    /// Answer what can be answered, close the connections and end.
+    /// Send the responses that can be sent, close the connections and exit.
     Stop,
 }
 
-/// The way into one worker.
+/// One worker's message queue.
 #[derive(Default)]
 pub(crate) struct Mailbox {
     queue: Mutex<Vec<Message>>,
     arrived: Notify,
-    /// Whether nobody will read any more.
+    /// Whether the worker has exited.
     ended: AtomicBool,
 }
 
 impl Mailbox {
-    /// Leaves messages; the worker is woken once for all of them.
+    /// Queues messages, and wakes the worker once for all of them.
     pub fn send(&self, messages: impl IntoIterator<Item = Message>) {
         self.queue.lock().extend(messages);
         self.arrived.notify_one();
     }
 
-    /// Waits for messages and takes them all, in the order they came. If some are there already, the thread's other
-    /// tasks have a turn first, because mail may come faster than it is read.
+    /// Waits for messages and takes them all, in arrival order. If some are already queued, yields to the thread's
+    /// other tasks first, because messages may arrive faster than they are handled.
     pub async fn receive(&self, into: &mut Vec<Message>) {
         self.take(into);
         if !into.is_empty() {
@@ -58,12 +58,12 @@ impl Mailbox {
         }
     }
 
-    /// Its worker has ended.
+    /// Records that the worker has exited.
     pub fn end(&self) {
         self.ended.store(true, Ordering::Release);
     }
 
-    /// Whether its worker has ended: what is sent to it is read by nobody.
+    /// Whether the worker has exited, so that further messages are never read.
     pub fn has_ended(&self) -> bool {
         self.ended.load(Ordering::Acquire)
     }

@@ -1,5 +1,4 @@
-//! A broker's place in a cluster with other voters, while it runs: it keeps its session at the active
-//! controller.
+//! Keeps a broker's session with the active controller alive, in a cluster with other voters.
 
 use crate::mailbox::Message;
 use crate::shared::Shared;
@@ -11,10 +10,10 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-/// How soon the next heartbeat follows where the last one got no answer, or said that the broker is fenced.
+/// The heartbeat interval after a heartbeat that got no response, or showed that the broker is fenced.
 const SOON: Duration = Duration::from_millis(100);
 
-/// How often a broker that starts looks whether it is active.
+/// How often a starting broker checks whether it is active.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 /// How long a heartbeat may take.
@@ -52,7 +51,7 @@ pub(crate) async fn keep_session(shared: Arc<Shared>) {
         drop(view);
         loop {
             tokio::time::sleep(SOON).await;
-            // A broker that was frozen learns from its metadata that it is fenced, and says that it lives.
+            // A broker that was frozen learns from its metadata that it is fenced, and sends a heartbeat at once.
             if Instant::now() >= next || is_fenced(&shared) {
                 break;
             }
@@ -60,7 +59,7 @@ pub(crate) async fn keep_session(shared: Arc<Shared>) {
     }
 }
 
-/// Closes all connections of a broker that cannot apply its own fencing. It still takes itself for a leader, so its
+/// Closes all connections of a broker that cannot apply its own fencing. It still believes that it is a leader, so its
 /// consumers would wait in vain, and records with acks=1 would be lost.
 fn send_clients_away(shared: &Shared) {
     shared.interference.cut();

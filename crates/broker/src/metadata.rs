@@ -1,8 +1,7 @@
-//! The broker and its controller: how committed metadata reaches the node, and how the broker makes
-//! itself known.
+//! The broker and its controller: how committed metadata reaches the node, and how the broker registers.
 //!
-//! Without a quorum in its settings this node decides alone: its metadata is complete when the controller has started.
-//! Otherwise the broker waits for an active controller, and registers there.
+//! Without a quorum in its settings the node is standalone, and its metadata is complete once its controller has
+//! started. Otherwise the broker waits for an active controller, and registers with it.
 
 use crate::acceptor::BoundListener;
 use crate::changes;
@@ -29,7 +28,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// How long a broker waits before it asks a quorum again that could not answer.
+/// The backoff before a broker retries a request that the quorum could not serve.
 const ASK_AGAIN: Duration = Duration::from_millis(100);
 
 /// Reads the quorum's state from the controller, once there is one.
@@ -101,8 +100,7 @@ pub(crate) fn controller_options(
     }
 }
 
-/// Starts the controller and follows its metadata. Without other voters the node knows its cluster when this
-/// returns.
+/// Starts the controller and follows its metadata. Without other voters, the node has all metadata when this returns.
 pub(crate) fn start_controller(
     prepared: &mut Prepared,
     quorum: &QuorumView,
@@ -117,7 +115,7 @@ pub(crate) fn start_controller(
     let (controller, thread) = match member {
         None => {
             let on_committed = Box::new(move |committed: &Committed| {
-                // What comes before there is a controller to ask was committed by an earlier run.
+                // Metadata that arrives before the controller handle is set was committed by an earlier run.
                 let is_news = follower.controller.get().is_some();
                 follow(&follower, committed, is_news);
             });
@@ -125,9 +123,9 @@ pub(crate) fn start_controller(
         }
         Some(member) => {
             let apply = move |shared: &Arc<Shared>, committed: &Committed| {
-                // The node may ask the controller for something at once.
+                // Wait for the handle, because the node may send the controller a command at once.
                 shared.controller.wait();
-                // Before this broker has registered, it learns what others have decided without it.
+                // Until this broker has registered, it only catches up on changes made without it.
                 let is_news = is_registered(shared);
                 follow(shared, committed, is_news);
             };
@@ -152,7 +150,7 @@ pub(crate) fn start_controller(
     Ok(thread)
 }
 
-/// Gives committed metadata to the node.
+/// Applies committed metadata to the node.
 fn follow(shared: &Arc<Shared>, committed: &Committed, is_news: bool) {
     let mut out = Outbox::new();
     if is_news {
@@ -166,8 +164,8 @@ fn follow(shared: &Arc<Shared>, committed: &Committed, is_news: bool) {
     shared.deliver(&mut out);
 }
 
-/// Whether a log folder has served a cluster. Such a node must not begin a new one, even if its metadata folder is
-/// empty, because that cluster would have the old id and none of the topics.
+/// Whether any log directory has belonged to a cluster. Such a node must not bootstrap a new one, even if its metadata
+/// directory is empty, because that cluster would have the old id and none of the topics.
 fn was_in_cluster(server: &ServerConfig, disk: &dyn Disk) -> Result<bool, FolderError> {
     server.log_dirs.iter().try_fold(false, |was, path| {
         let folder = survey_folder(disk, path)?;
@@ -175,7 +173,7 @@ fn was_in_cluster(server: &ServerConfig, disk: &dyn Disk) -> Result<bool, Folder
     })
 }
 
-/// How this node finds its quorum, and which part it takes in it.
+/// How this node finds its quorum, and its role in it.
 fn quorum_options(
     prepared: &Prepared,
     listener: Option<BoundListener>,
@@ -234,8 +232,7 @@ fn quorum_network(
     network
 }
 
-/// Makes this broker known to the cluster that it decides alone. When it returns, the node knows its own
-/// place in it.
+/// Registers a standalone broker with its own controller. When this returns, the node's image has the registration.
 pub(crate) async fn register(prepared: &Prepared) -> Result<(), StartError> {
     let Prepared { shared, endpoints, incarnation_id, .. } = prepared;
     let Some(controller) = shared.controller.get() else { return Err(StartError::Panicked) };
@@ -249,16 +246,16 @@ pub(crate) async fn register(prepared: &Prepared) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Joins the cluster of the other voters: waits until they have an active controller, checks the log folders
-/// against the cluster's metadata, and registers. When it returns, the node knows its own place in the
-/// cluster. A broker with peers is fenced until its first heartbeats. A node that is only a controller does not
-/// register.
+/// Joins the cluster of the other voters: waits for an active controller, checks the log directories against the
+/// cluster's metadata, and registers. When this returns, the node's image has the registration. A broker with peers is
+/// fenced until its first heartbeats. A controller-only node does not register.
 ///
 /// Cancel-safe.
 pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     let Prepared { shared, endpoints, incarnation_id, cluster_id, server, .. } = prepared;
     let Some(controller) = shared.controller.get() else { return Err(StartError::Panicked) };
-    // An answer may come before the metadata, if that takes long. The folders must not be judged by older metadata.
+    // The response may arrive before the metadata has caught up. The log directories must not be checked against stale
+    // metadata.
     let committed = match insist(shared, controller, &Command::DescribeQuorum).await? {
         CommandReply::Quorum(quorum) => quorum.high_watermark,
         other => return Err(StartError::CannotJoin(format!("the controller answers {other:?}"))),
@@ -293,10 +290,10 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     }
     let mut registration = start::registration(&shared.node, endpoints.clone(), *incarnation_id);
     registration.fenced = !is_alone;
-    // The same incarnation may register twice, so a lost answer does no harm.
+    // The same incarnation may register twice, so a lost response is harmless.
     let command = || start::registration_command(&shared.node, registration.clone());
     while let Err(error) = insist(shared, controller, &command()).await {
-        // The late request of an earlier process may have come first.
+        // A delayed registration from an earlier process may have arrived first.
         if !matches!(&error, StartError::Refused(refusal) if refusal.code == ErrorCode::StaleBrokerEpoch)
         {
             return Err(error);
@@ -312,7 +309,7 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     for problem in start::missing_copies(&shared.node) {
         tracing::error!("{problem}");
     }
-    // The broker is fenced, so no replica of an empty folder can have been elected yet.
+    // The broker is fenced, so no replica in an empty log directory can have been elected yet.
     if let Some(lost) = start::lost_directories(&shared.node).filter(|_| !is_alone) {
         insist(shared, controller, &Command::LoseDirectories(lost)).await?;
     }
@@ -327,7 +324,7 @@ pub(crate) fn is_alone(node: &Node, quorum: &headwater_controller::QuorumStatus)
         && node.view().image.brokers().all(|one| one.id == node.me())
 }
 
-/// Ends when a broker has tried to [`join`] for as long as its settings allow.
+/// Completes with an error when the configured timeout for [`join`] expires.
 pub(crate) async fn time_to_join(shared: &Shared) -> StartError {
     let limit = shared.node.view().settings.initial_broker_registration_timeout_set_ms;
     let Some(ms) = limit.filter(|_| shared.node.server().is_broker()) else {
@@ -354,7 +351,7 @@ fn is_registered(shared: &Shared) -> bool {
     shared.node.own_registration(&shared.node.view().image).is_some()
 }
 
-/// Repeats a command until an active controller has answered it, and waits until the node knows what was decided.
+/// Retries a command until an active controller responds, and waits until the node has applied the result.
 pub(crate) async fn insist(
     shared: &Shared,
     controller: &ControllerHandle,
@@ -367,7 +364,7 @@ pub(crate) async fn insist(
                 shared.applier.then(move || {
                     let _ = told.send(());
                 });
-                // It ends without a word only where the broker cannot go on, and that is told elsewhere.
+                // The sender is dropped only after a fatal error, which is reported elsewhere.
                 let _ = applied.await;
                 return Ok(reply);
             }
@@ -377,7 +374,7 @@ pub(crate) async fn insist(
     }
 }
 
-/// Whether the quorum may answer otherwise a little later.
+/// Whether a retry may succeed after this error from the quorum.
 fn is_temporary(code: ErrorCode) -> bool {
     matches!(
         code,
@@ -385,7 +382,7 @@ fn is_temporary(code: ErrorCode) -> bool {
     )
 }
 
-/// Puts a command to the active controller.
+/// Submits a command to the active controller.
 pub(crate) async fn ask(
     controller: &ControllerHandle,
     command: Command,

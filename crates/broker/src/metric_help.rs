@@ -1,6 +1,6 @@
-//! One line for each metric, as Prometheus' `# HELP` wants it; sorted by name.
+//! The Prometheus `# HELP` text of each metric, sorted by name.
 
-/// What a metric means.
+/// The help text of a metric.
 pub(crate) fn help(name: &str) -> Option<&'static str> {
     let place = HELP.binary_search_by_key(&name, |(metric, _)| metric).ok()?;
     HELP.get(place).map(|(_, help)| *help)

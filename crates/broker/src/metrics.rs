@@ -24,10 +24,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
-/// Partitions whose own figures are listed; a broker with more lists topics only.
+/// The limit for per-partition metrics. A broker with more partitions reports only per-topic metrics.
 const LISTED_PARTITIONS_MAX: usize = 20_000;
 
-/// What has been counted for one topic since the broker started.
+/// One topic's counters since the broker started.
 #[derive(Clone, Copy, Default)]
 struct TopicSums {
     messages_in: u64,
@@ -67,7 +67,7 @@ impl TopicSums {
     }
 }
 
-/// All metrics as they stand.
+/// Renders the current value of all metrics.
 pub(crate) fn render(shared: &Arc<Shared>) -> String {
     let view = shared.node.view();
     let statuses: Vec<_> = view
@@ -116,7 +116,8 @@ fn append(text: &mut String, mut page: Page) {
 
 type Statuses = [(Arc<str>, headwater_types::PartitionIndex, PartitionStatus)];
 
-/// The topics have no limit, so each family gets its own page. One page for all would double the peak of memory.
+/// The number of topics is unbounded, so each metric family gets its own page. A single page would double the peak
+/// memory.
 fn topics(text: &mut String, statuses: &Statuses) {
     let mut all = TopicSums::default();
     let mut by_topic: BTreeMap<&str, TopicSums> = BTreeMap::new();
@@ -137,7 +138,7 @@ fn topics(text: &mut String, statuses: &Statuses) {
     }
 }
 
-/// One figure of a partition, where it is known.
+/// Reads one metric of a partition, if it is known.
 type Figure = fn(&PartitionStatus) -> Option<i64>;
 
 fn partitions(page: &mut Page, statuses: &Statuses) {
@@ -189,7 +190,7 @@ fn cluster(page: &mut Page, shared: &Shared, statuses: &Statuses) {
     space(page, shared);
 }
 
-/// How full the log folders' disks are, of those that can be asked.
+/// The disk space of each log directory that can report it.
 fn space(page: &mut Page, shared: &Shared) {
     let folders = shared.node.folders();
     let known = folders.iter().filter(|folder| !folder.has_failed()).filter_map(|folder| {
@@ -250,10 +251,10 @@ fn cleaning(page: &mut Page, shared: &Shared) {
     }
 }
 
-/// One figure of a committed offset, where it is known.
+/// Reads one metric of a committed offset, if it is known.
 type OffsetFigure = fn(&OffsetStatus) -> Option<i64>;
 
-/// Groups under the names of the usual exporters of lag, and counts under those of Kafka's beans.
+/// Per-group metrics use the names of the common lag exporters, and group counts use those of Kafka's MBeans.
 fn groups(page: &mut Page, statuses: &GroupStatuses) {
     let family = page.family("kafka_consumergroup_members");
     for group in &statuses.groups {
@@ -292,7 +293,7 @@ fn groups(page: &mut Page, statuses: &GroupStatuses) {
         let sum: i64 = offsets.iter().filter_map(|offset| offset.lag).sum();
         family.add(&[("consumergroup", group)], sum);
     }
-    // These are of Kafka's older coordinator, which knows the classic protocol alone.
+    // These metrics come from Kafka's old group coordinator, which supports only the classic protocol.
     let classic = || statuses.counts.iter().filter(|((kind, _), _)| *kind == "classic");
     let count = |state: &str| -> usize {
         classic().filter(|((_, one), _)| *one == state).map(|(_, count)| count).sum()
@@ -327,7 +328,7 @@ fn requests(page: &mut Page, shared: &Shared) {
     for (api, version, count) in shared.node.request_counts_by_version() {
         let version = version.to_string();
         family.add(&[("request", api), ("version", &version)], count);
-        // Kafka tells consumers' fetches from followers'. There are only consumers yet.
+        // Kafka distinguishes consumer fetches from follower fetches. Here every Fetch is reported as a consumer fetch.
         if api == "Fetch" {
             family.add(&[("request", "FetchConsumer"), ("version", &version)], count);
         }
@@ -339,7 +340,7 @@ fn requests(page: &mut Page, shared: &Shared) {
     page.add("headwater_network_refused_connections_total", &[], shared.refused.load(Relaxed));
     page.add("headwater_topic_auto_creation_failures_total", &[], shared.uncreated.load(Relaxed));
     page.add("kafka_network_requestchannel_requestqueuesize", &[], 0);
-    // One thread does for a connection what two pools do in Kafka.
+    // One worker thread does the work of both Kafka's network threads and its request handlers.
     let idle = shared.idleness.share(Duration::from_micros(shared.clock.elapsed_us()));
     for name in [
         "kafka_network_socketserver_networkprocessoravgidle_percent",
@@ -364,11 +365,11 @@ const QUANTILES: [(&str, f64); 6] = [
     ("0.999", 0.999),
 ];
 
-/// Kafka's TotalTimeMs, from the moment all of a request has come until its answer is with the kernel, and
-/// what it consists of; and how many requests wait.
+/// Kafka's TotalTimeMs with its parts, and the number of waiting requests. The total runs from when a request is fully
+/// received until its response is written to the socket.
 fn latencies(page: &mut Page, shared: &Shared) {
     let mut summaries = Latencies::summaries(&shared.latencies, shared.clock.elapsed_us());
-    // Kafka tells consumers' fetches from followers'. There are only consumers yet.
+    // Kafka distinguishes consumer fetches from follower fetches. Here every Fetch is reported as a consumer fetch.
     let fetches = summaries.iter().find(|(api, _)| *api == "Fetch").cloned();
     summaries.extend(fetches.map(|(_, summary)| ("FetchConsumer", summary)));
     for (of, measured) in MEASURED.into_iter().enumerate() {
@@ -403,7 +404,7 @@ fn latencies(page: &mut Page, shared: &Shared) {
 }
 
 fn process(page: &mut Page, shared: &Shared) {
-    // Kafka's number of a broker that serves.
+    // 3 is Kafka's broker state RUNNING.
     page.add("kafka_server_kafkaserver_brokerstate", &[], 3);
     for (name, value) in process::figures() {
         page.add(name, &[], value);

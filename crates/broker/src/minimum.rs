@@ -1,4 +1,4 @@
-//! Warns if the cluster does not go by the `min.insync.replicas` of this node's settings.
+//! Warns if the cluster does not use the `min.insync.replicas` from this node's settings.
 //!
 //! The controller records its own value once, when the second broker registers. A later change of the files has no effect.
 
@@ -14,7 +14,7 @@ pub(crate) fn warn(server: &ServerConfig, old: &Image, new: &Image) {
     }
 }
 
-/// The warning, if the cluster goes by another value than this node was started with.
+/// Returns a warning if the cluster uses a different value than this node was started with.
 pub(crate) fn ignored(server: &ServerConfig, image: &Image) -> Option<String> {
     let own = server.given().get(NAME)?.trim();
     let common = image.configs(&ConfigResource::all_brokers()).and_then(|all| all.get(NAME));

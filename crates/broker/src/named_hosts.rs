@@ -1,4 +1,4 @@
-//! `max.connections.per.ip.overrides` for hosts that are given by name: the addresses behind the names.
+//! Resolves the host names in `max.connections.per.ip.overrides`.
 
 use headwater_node::NetworkSettings;
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ pub(crate) struct NamedHosts {
 }
 
 impl NamedHosts {
-    /// Looks the names up if the setting is not the known one. A name without an address matches nobody.
+    /// Resolves the host names if the setting has changed. A name that does not resolve matches no client.
     pub async fn look_up(&mut self, setting: &BTreeMap<String, usize>) {
         if self.setting == *setting {
             return;
@@ -32,7 +32,7 @@ impl NamedHosts {
         }
     }
 
-    /// Puts the addresses into the settings. An address that was given as such keeps its own count.
+    /// Adds the resolved addresses to the settings. An override that names an IP address directly takes precedence.
     pub fn add_to(&self, settings: &mut NetworkSettings) {
         for (address, count) in &self.addresses {
             settings.connections_per_ip_overrides.entry(*address).or_insert(*count);

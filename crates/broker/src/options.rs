@@ -1,4 +1,4 @@
-//! What a broker is started with.
+//! The options for starting a broker.
 
 use crate::interference::Interference;
 use crate::schemas::EmbeddedRegistry;
@@ -8,28 +8,28 @@ use headwater_node::authorizer::{AllowAll, Authorizer};
 use headwater_tier::internal::OpenStore;
 use std::sync::Arc;
 
-/// Changes the level of the process's log output; says why where it cannot.
+/// Changes the process's log level, or returns the reason why it cannot.
 pub type SetLogLevel = Arc<dyn Fn(&str) -> Result<(), String> + Send + Sync>;
 
-/// Gives the level of the process's log output, as [`SetLogLevel`] would take it.
+/// Returns the process's log level, in the form that [`SetLogLevel`] accepts.
 pub type GetLogLevel = Arc<dyn Fn() -> String + Send + Sync>;
 
-/// Puts something between a broker and its disk.
+/// Wraps a broker's disk.
 pub(crate) type WrapDisk = dyn Fn(Arc<dyn Disk>) -> Arc<dyn Disk> + Send + Sync;
 
-/// What a broker is started with: its configuration, and what only an embedder or a binary knows.
+/// The options for starting a broker: its configuration, and hooks that only the embedding program can provide.
 #[derive(Clone)]
 #[non_exhaustive]
 pub struct BrokerOptions {
     /// The configuration.
     pub server: ServerConfig,
-    /// Whether data lives in a temporary folder that goes when the broker is dropped.
+    /// Whether data lives in a temporary directory that is deleted when the broker is dropped.
     pub temporary: bool,
-    /// Who may do what; everybody everything, unless it is set.
+    /// The authorizer. The default allows everything.
     pub authorizer: Arc<dyn Authorizer>,
-    /// What `PUT /log-level` calls; without it the level cannot be changed.
+    /// The callback for `PUT /log-level`. Without it the level cannot be changed.
     pub set_log_level: Option<SetLogLevel>,
-    /// What `GET /log-level` calls; without it the level cannot be read.
+    /// The callback for `GET /log-level`. Without it the level cannot be read.
     pub get_log_level: Option<GetLogLevel>,
     /// The registry for schema validation, unless the settings name one.
     #[doc(hidden)]
@@ -37,15 +37,14 @@ pub struct BrokerOptions {
     /// Opens a store for tiered storage whose URL does not begin with `file:`.
     #[doc(hidden)]
     pub open_cloud_store: Option<OpenStore>,
-    /// What a test does to it.
+    /// The faults that a test injects.
     pub(crate) interference: Arc<Interference>,
-    /// What a test has between it and the disk.
+    /// A test's wrapper around the disk.
     pub(crate) wrap_disk: Option<Arc<WrapDisk>>,
 }
 
 impl BrokerOptions {
-    /// A broker for a test or a demonstration: one worker, a free port on loopback, a temporary
-    /// folder, no metrics port.
+    /// A broker for a test or a demo: one worker, a free port on loopback, a temporary directory and no metrics port.
     ///
     /// # Errors
     /// None in practice: the settings are fixed ones.

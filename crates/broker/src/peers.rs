@@ -1,8 +1,8 @@
-//! Carries requests to other brokers. A broker that asks no other one has no thread for that.
+//! Sends requests to other brokers. The threads for that start on demand.
 //!
-//! The records of each leader have a thread of their own, which also appends them. So no other leader waits for that, and
-//! the records reach the log without a hop to another thread. One thread carries the requests of share groups, because
-//! their answers cause appends too. One more carries all other requests.
+//! Each leader gets a fetcher thread, which also appends the fetched records. So an append does not delay fetches from
+//! other leaders, and records reach the log without a thread hop. One thread sends the requests of share groups,
+//! because their responses cause appends too. One more sends all other requests.
 
 use crate::dial::{PeerError, Target, call};
 use crate::share_peers;
@@ -21,7 +21,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// The threads. Their queues need no bound, because the node has one request under way over each connection.
+/// The threads. Their queues need no bound, because the node has one request in flight per connection.
 #[derive(Default)]
 pub(crate) struct Peers(Mutex<Threads>);
 
@@ -69,17 +69,17 @@ impl Peers {
                 }
             },
         };
-        // The thread ends only when it is stopped, or by a panic that was told.
+        // The thread ends only when it is stopped, or after a panic that it has reported.
         let _ = asks.send(ask);
     }
 
-    /// Ends the threads. No answer reaches the node afterwards.
+    /// Stops the threads. No response reaches the node afterwards.
     pub fn stop(&self) {
         let stopped = Threads { running: BTreeMap::new(), is_stopped: true };
         let threads = std::mem::replace(&mut *self.0.lock(), stopped);
         let handles: Vec<_> = threads.running.into_values().map(|(_, handle)| handle).collect();
         for handle in handles {
-            // A panic was told where it happened.
+            // A thread that panicked has already reported it.
             let _ = handle.join();
         }
     }
@@ -125,7 +125,7 @@ async fn serve(shared: &Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Outgoing
     }
 }
 
-/// Starts the task of a connection, and gives its queue.
+/// Starts a connection's task, and returns its queue.
 fn spawn<T, F: Future<Output = ()> + Send + 'static>(
     shared: &Weak<Shared>,
     task: impl FnOnce(Weak<Shared>, mpsc::UnboundedReceiver<T>) -> F,
@@ -135,7 +135,7 @@ fn spawn<T, F: Future<Output = ()> + Send + 'static>(
     queue
 }
 
-/// Sends the requests of one connection. A newer request takes the place of one that has no answer yet.
+/// Sends the requests of one connection. A newer request replaces one that is still in flight.
 async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>) {
     let (mut connection, mut last) = (None, 0);
     let mut next = next_ask(&mut asks, &mut last).await;
@@ -168,7 +168,8 @@ async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>
             });
         };
         match over {
-            // The markers that follow an answer are written to disk. Requests to other brokers must not wait for that.
+            // Handling this response may write further markers to disk. Requests to other brokers must not wait for
+            // that.
             PeerConnection::Markers => drop(tokio::task::spawn_blocking(carry_out).await),
             PeerConnection::Records
             | PeerConnection::Reports
@@ -179,8 +180,8 @@ async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>
     }
 }
 
-/// The next request that is newer than the `last` one. Several threads bring what the node asks for, so a request may
-/// come behind the one that has replaced it. The node waits for no answer to it.
+/// Returns the next request that is newer than `last`. Several threads deliver the node's requests, so one may arrive
+/// after its replacement. The node expects no response to such a request.
 ///
 /// Cancel-safe.
 async fn next_ask(
@@ -196,7 +197,7 @@ async fn next_ask(
     }
 }
 
-/// Tells the node something and delivers what follows from it.
+/// Passes an input to the node, and delivers the resulting effects.
 pub(crate) fn tell(shared: &Weak<Shared>, what: impl FnOnce(&Arc<Shared>, &mut Outbox)) {
     let Some(shared) = shared.upgrade() else { return };
     let told = catch_unwind(AssertUnwindSafe(|| {
@@ -212,14 +213,14 @@ pub(crate) fn tell(shared: &Weak<Shared>, what: impl FnOnce(&Arc<Shared>, &mut O
 /// A connection, and the address that it leads to.
 pub(crate) type Open = (Address, Connection);
 
-/// The end of a request that has not failed.
+/// The outcome of a request that has not failed.
 enum Exchange {
     Answered(PeerResponse),
-    /// A newer request has come first, or the broker stops.
+    /// A newer request arrived before the response, or the broker is stopping.
     Replaced(Option<Box<Ask>>),
 }
 
-/// Sends a request, and waits for its answer or for a `newer` request. Afterwards no request waits on `open`.
+/// Sends a request, and waits for its response or for a `newer` request. Afterwards no request is in flight on `open`.
 async fn exchange(
     open: &mut Option<Open>,
     target: Option<Target>,
@@ -240,8 +241,8 @@ async fn exchange(
     let mut answer = pin!(send(&connection, ask));
     let (kept, outcome) = tokio::select! {
         answer = &mut answer => (connection.clone(), answer.map(Exchange::Answered)),
-        // The other broker may hold the old request for a while, so a new connection is faster. The working one
-        // stays until then, because a new one may be slow or impossible.
+        // The other broker may hold the old request for a while, so a new connection is faster. Keep the old connection
+        // until the new one is open, because connecting may be slow or fail.
         newer = newer => tokio::select! {
             _ = answer => (connection.clone(), Ok(Exchange::Replaced(newer))),
             Ok(opened) = dial() => (opened, Ok(Exchange::Replaced(newer))),

@@ -1,4 +1,4 @@
-//! How many connections there may be, in all, on one listener and from one address.
+//! Connection limits: in total, per listener and per IP address.
 
 use headwater_node::NetworkSettings;
 use parking_lot::Mutex;
@@ -30,11 +30,11 @@ struct Counts {
     all: usize,
     by_address: BTreeMap<IpAddr, usize>,
     by_listener: BTreeMap<Arc<str>, usize>,
-    /// When the next connection may be accepted, where there is a rate to keep.
+    /// When the next connection may be accepted, if the rate is limited.
     next_accept: Option<Instant>,
 }
 
-/// One connection's place; given back when dropped.
+/// One connection's slot. Dropping it releases the slot.
 #[derive(Debug)]
 pub(crate) struct Place {
     counts: Arc<Mutex<Counts>>,
@@ -43,8 +43,8 @@ pub(crate) struct Place {
 }
 
 impl Places {
-    /// How long to wait before another connection is accepted, so that `rate` of them come in a
-    /// second at most (`max.connection.creation.rate`).
+    /// How long to wait before the next accept, to stay within `rate` connections per second
+    /// (`max.connection.creation.rate`).
     pub fn wait_to_accept(&self, rate: usize) -> Duration {
         let Some(apart) =
             Duration::from_secs(1).checked_div(u32::try_from(rate).unwrap_or(u32::MAX))
@@ -71,7 +71,7 @@ impl Places {
         self.counts.lock().by_listener.get(listener).copied().unwrap_or(0)
     }
 
-    /// Takes a place for a connection from `address`.
+    /// Takes a slot for a connection from `address`.
     pub fn take(
         &self,
         listener: &Arc<str>,

@@ -1,13 +1,13 @@
-//! What the operating system tells of this process, for the metrics that every Prometheus dashboard has.
+//! The standard Prometheus process metrics, read from the operating system.
 
 use rustix::process::{Resource, getrlimit};
 use rustix::time::{ClockId, clock_gettime};
 use std::fs;
 
-/// One figure: its name in Prometheus' own client libraries, and its value.
+/// One metric: its name in Prometheus' own client libraries, and its value.
 pub(crate) type Figure = (&'static str, f64);
 
-/// The figures that this system gives; Linux gives all of them.
+/// The process metrics that this platform provides. Linux provides all of them.
 pub(crate) fn figures() -> Vec<Figure> {
     let cpu = clock_gettime(ClockId::ProcessCPUTime);
     let mut figures =
@@ -17,7 +17,7 @@ pub(crate) fn figures() -> Vec<Figure> {
         figures.push(("process_resident_memory_bytes", resident_bytes));
     }
     if let Ok(open) = fs::read_dir("/dev/fd") {
-        // The folder itself is open, too, while it is read.
+        // Do not count the descriptor that reads this directory.
         figures.push(("process_open_fds", open.count().saturating_sub(1) as f64));
     }
     if let Some(limit) = getrlimit(Resource::Nofile).current {

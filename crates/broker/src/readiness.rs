@@ -1,4 +1,4 @@
-//! The answer of `/readyz`: whether this node does its whole part, so that the next one may be restarted.
+//! The `/readyz` check: whether this node is fully in service, so that the next node may be restarted.
 
 use crate::shared::Shared;
 use headwater_metadata::image::PartitionImage;

@@ -1,4 +1,4 @@
-//! Cutting a connection's bytes into frames without copying what is small.
+//! Splits a connection's bytes into frames, without copying small ones.
 //!
 //! Bytes are read into a buffer that all connections of a worker share; whole frames are split off
 //! it. Only what is left of an unfinished frame moves into a buffer of the connection's own, sized
@@ -11,28 +11,28 @@ use std::io;
 use tokio::io::Interest;
 use tokio::net::TcpStream;
 
-/// Room offered to one read into the shared buffer.
+/// The size of one read into the shared buffer.
 const READ_BYTES: usize = 64 * 1024;
-/// What must have come of a frame before the rest is read into a buffer of its own: its length and its API.
+/// The bytes of a frame that must arrive before the rest is read into a dedicated buffer: its length and its API key.
 const BEGINNING_BYTES: usize = PREFIX_BYTES + 2;
 
 /// The unfinished frame of one connection.
 #[derive(Debug, Default)]
 pub(crate) struct Receiver {
-    /// Prefix included; empty between frames.
+    /// The bytes received so far, including the length prefix. Empty between frames.
     partial: BytesMut,
-    /// Bytes of the whole frame, prefix included; 0 while fewer than [`BEGINNING_BYTES`] have come.
+    /// The size of the whole frame, including the prefix. 0 until [`BEGINNING_BYTES`] have arrived.
     wanted: usize,
     /// Whether the last read filled the shared buffer, so that more bytes probably wait.
     is_behind: bool,
 }
 
-/// What one read brought.
+/// The result of one read.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Received {
-    /// Perhaps frames; there may be more to read.
+    /// The read may have completed frames, and there may be more to read.
     Some,
-    /// Nothing for now.
+    /// No bytes are available now.
     Blocked,
     /// The peer has closed its side.
     End,
@@ -48,12 +48,13 @@ pub(crate) enum ReceiveError {
 }
 
 impl Receiver {
-    /// Length of the frame under way, for which room is needed before more is read; 0 if unknown.
+    /// The length of the partly received frame, or 0 if unknown. The caller must reserve memory for it before reading
+    /// more.
     pub fn frame_bytes(&self) -> usize {
         self.wanted
     }
 
-    /// What has come of the frame under way, without its prefix. It says which API it is for once
+    /// The received part of the current frame, without its prefix. It includes the API key once
     /// [`frame_bytes`](Self::frame_bytes) is known.
     pub fn begun(&self) -> &[u8] {
         self.partial.get(PREFIX_BYTES..).unwrap_or_default()
@@ -64,7 +65,7 @@ impl Receiver {
         !self.partial.is_empty()
     }
 
-    /// Reads once and gives every frame that is now complete to `frames`, without its prefix.
+    /// Reads once, and appends each completed frame to `frames`, without its prefix.
     pub fn read(
         &mut self,
         stream: &TcpStream,
@@ -73,7 +74,7 @@ impl Receiver {
         frame_bytes_max: usize,
         frames: &mut Vec<Bytes>,
     ) -> Result<Received, ReceiveError> {
-        // The rest of a short frame then comes with the frames behind it, and needs no read of its own.
+        // If more bytes are waiting, read the rest of a short frame together with the following frames, to save a read.
         let goes_on = std::mem::take(&mut self.is_behind) && self.wanted <= READ_BYTES / 2;
         if self.wanted > 0 && !goes_on {
             let missing = self.wanted.saturating_sub(self.partial.len());
@@ -147,11 +148,11 @@ fn read_once(
     }
 }
 
-/// Reads up to `room` bytes, for which `buffer` has place.
+/// Reads up to `room` bytes. `buffer` must have capacity for them.
 ///
-/// What brings fewer has emptied the socket. That is noted, or the next look would cost a system call
-/// that finds nothing: for a small request a fourth one. Only the thread that reads hears of new bytes,
-/// so none can come unnoticed in between.
+/// A short read has drained the socket, so this clears its readiness. Otherwise the next read would waste a system
+/// call, the fourth for a small request. Only the reading thread receives readiness events, so none can be lost in
+/// between.
 pub(crate) fn read_socket(
     stream: &TcpStream,
     buffer: &mut BytesMut,
@@ -183,7 +184,7 @@ mod tests {
         bytes
     }
 
-    /// Feeds `bytes` as pieces of `piece` bytes through the cutting half, as reads would.
+    /// Feeds `bytes` to the frame splitter in pieces of `piece` bytes, as reads would.
     fn frames_by_pieces(bytes: &[u8], piece: usize) -> Vec<Bytes> {
         let mut receiver = Receiver::default();
         let mut frames = Vec::new();

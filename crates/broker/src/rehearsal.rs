@@ -1,8 +1,8 @@
-//! Says what stands in the way of a start on a broker's log folders, and changes nothing in them.
+//! A dry run of startup: reports what would prevent a start on a broker's log directories, without changing them.
 //!
-//! The steps of a start write: they claim new folders and recover the metadata. So they run here on a copy
-//! in memory, which holds what a start reads: the names in each log folder, its small files, the identity
-//! of each partition and the metadata log. Records are not copied.
+//! Startup writes to disk, because it claims new directories and recovers the metadata. So the dry run uses an
+//! in-memory copy of what startup reads: the names in each log directory, its small files, each partition's identity
+//! and the metadata log. Records are not copied.
 
 use crate::acceptor::bind;
 use crate::folder_check;
@@ -24,17 +24,17 @@ use headwater_types::BrokerId;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-/// Larger files of a log folder are copied without their content. A start reads none of them before it
-/// serves, but for the journal, which it can do without.
+/// Larger files in a log directory are copied without their content. Before it serves, a broker reads none of them
+/// except the journal, and it can start without that.
 const SMALL_FILE_BYTES_MAX: u64 = 1024 * 1024;
-/// What says which topic a partition belongs to.
+/// The file that says which topic a partition belongs to.
 const PARTITION_IDENTITY: &str = "partition.metadata";
 
 /// The findings of [`check_start`] about a node that can start.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct StartCheck {
-    /// The addresses that clients and other nodes will be told.
+    /// The addresses that the node will advertise to clients and other nodes.
     pub advertised: Vec<Endpoint>,
     /// The voters as this node last knew them. Empty if it has joined no quorum.
     pub voters: Vec<BrokerId>,
@@ -42,11 +42,12 @@ pub struct StartCheck {
     pub warnings: Vec<String>,
 }
 
-/// Gives the verdict of a start, as far as this machine knows it: [`check_log_folders`], the roles, and the IP addresses of
-/// the listeners. Changes nothing on disk and asks no other node. A port may be in use, because the node may be running.
+/// Checks whether the node could start, as far as this machine can tell: [`check_log_folders`], the roles, and the
+/// listeners' IP addresses. Changes nothing on disk and contacts no other node. A port in use is no error, because the
+/// node may be running.
 ///
 /// # Errors
-/// The reason for which a start would be refused.
+/// The error with which a start would fail.
 pub fn check_start(server: &ServerConfig) -> Result<StartCheck, StartError> {
     check_hosts(server)?;
     let (node, known, of_folders) = rehearse_on_copy(server)?;
@@ -83,12 +84,12 @@ fn check_hosts(server: &ServerConfig) -> Result<(), StartError> {
     Ok(())
 }
 
-/// Checks that a start would accept the log folders of a configuration: whose they are, whether they belong
-/// together, and whether a node without others has all that its metadata knows. Changes nothing on disk. A broker may be
-/// running on them.
+/// Checks that a start would accept the configured log directories: their owner, whether they belong together, and
+/// whether a single node has everything that its metadata lists. Changes nothing on disk. A broker may be running on
+/// them.
 ///
 /// # Errors
-/// What a start would be refused for.
+/// The error with which a start would fail.
 pub fn check_log_folders(server: &ServerConfig) -> Result<(), StartError> {
     rehearse_on_copy(server).map(drop)
 }
@@ -100,7 +101,7 @@ fn rehearse_on_copy(
     let options = DiskOptions { threads: 1, ..DiskOptions::default() };
     let disk = RealDisk::start(options).map_err(StartError::Thread)?;
     let warning = folder_check::check(server, &disk)?;
-    // The copy has no current folder that paths could begin at.
+    // Make the paths absolute, because the in-memory copy has no working directory.
     let mut server = server.clone();
     for folder in server.log_dirs.iter_mut().chain([&mut server.metadata_log_dir]) {
         *folder = std::path::absolute(&folder).unwrap_or_else(|_| folder.clone());
@@ -110,7 +111,7 @@ fn rehearse_on_copy(
     Ok((node, known, warning))
 }
 
-/// Does what a start does before it opens logs.
+/// Runs the steps of startup that come before logs are opened.
 fn rehearse(
     server: Arc<ServerConfig>,
     disk: Arc<dyn Disk>,
@@ -137,7 +138,7 @@ fn rehearse(
         thread.join().map_err(|_| StartError::Panicked)?;
         (image, None)
     };
-    // Nobody carries out what the node asks for.
+    // The node's effects are discarded.
     node.apply_image(Arc::clone(&image), &delta(&Image::default(), &image), &mut Outbox::new());
     if server.is_broker() && known.as_ref().is_none_or(|known| is_alone(&node, &known.quorum)) {
         start::check_directories(&node)?;
@@ -160,7 +161,7 @@ fn copy_for_start(disk: &dyn Disk, server: &ServerConfig) -> Result<MemoryDisk, 
 
 fn copy_folder(disk: &dyn Disk, copy: &MemoryDisk, folder: &Path) -> Result<(), DiskError> {
     let entries = match disk.list(folder) {
-        // A start makes it.
+        // Startup creates a missing directory.
         Err(error) if error.is_not_found() => return Ok(()),
         entries => entries?,
     };
@@ -181,7 +182,8 @@ fn copy_folder(disk: &dyn Disk, copy: &MemoryDisk, folder: &Path) -> Result<(), 
             }
             continue;
         }
-        // A running broker may commit meanwhile, and the copy of the log must reach the copied commit index.
+        // Copy the Raft state first. A running broker may commit meanwhile, and the copied log must reach the copied
+        // commit index.
         copy_file(disk, copy, &path.join(RAFT_STATE_FILE))?;
         for file in
             disk.list(&path)?.iter().filter(|file| !file.is_folder && file.name != RAFT_STATE_FILE)
@@ -192,18 +194,17 @@ fn copy_folder(disk: &dyn Disk, copy: &MemoryDisk, folder: &Path) -> Result<(), 
     Ok(())
 }
 
-/// Whether a start reads a file of a log folder. Others may belong to somebody else, and may not be
-/// readable.
+/// Whether startup reads this file of a log directory. Other files may belong to another user and be unreadable.
 fn is_read(name: &str) -> bool {
     name == "meta.properties" || name.starts_with('.') || name.ends_with("-checkpoint")
 }
 
-/// Whether a folder has the name of a partition. Others, such as `lost+found`, may not be readable.
+/// Whether a directory is named like a partition. Others, such as `lost+found`, may be unreadable.
 fn may_be_partition(name: &str) -> bool {
     name.rsplit_once('-').is_some_and(|(_, number)| number.parse::<u32>().is_ok())
 }
 
-/// Copies a file as it is now. One that has gone meanwhile is left out.
+/// Copies a file's current content. Skips a file that has been deleted meanwhile.
 fn copy_file(disk: &dyn Disk, copy: &MemoryDisk, path: &Path) -> Result<(), DiskError> {
     match read_whole(disk, path, u64::MAX)? {
         Some(content) => write(copy, path, &content),

@@ -1,18 +1,18 @@
-//! Keeps what happens again and again from filling the log: the first time is told at once, the
-//! following ones together, once a minute.
+//! Keeps repeated events from flooding the log. The first occurrence is logged at once, and later ones are summarised
+//! once a minute.
 
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 
-/// How long the same thing is only counted after it was told, in ms.
+/// How long repeats of a logged event are only counted, in ms.
 const COUNTED_MS: u64 = 60_000;
 
-/// Kinds of events that are counted at a time, and so the lines a minute; those beyond are counted
-/// together.
+/// The most event kinds that are tracked at once, which also bounds the lines per minute. Further kinds share one
+/// counter.
 const KNOWN_MAX: usize = 50;
 const ALL_OTHERS: &str = "refused connections and failed creations of topics";
 
-/// What was told lately, and how often it has happened since.
+/// The recently logged event kinds, and how often each has recurred since.
 #[derive(Debug, Default)]
 pub(crate) struct Repeats {
     known: Mutex<BTreeMap<String, Known>>,
@@ -25,8 +25,9 @@ struct Known {
 }
 
 impl Repeats {
-    /// Something has happened. Gives whether it is to be told now; else it is counted. `what` names events
-    /// of its kind in the plural and has nothing that a client chooses, because each text gets a line.
+    /// Records an event, and returns whether the caller should log it now. Otherwise it is only counted. `what` names
+    /// the kind of event in the plural. It must contain nothing that a client chooses, because each distinct text gets
+    /// a line.
     pub fn is_news(&self, what: &str, now_ms: u64) -> bool {
         let mut known = self.known.lock();
         let is_full = known.len() >= KNOWN_MAX && !known.contains_key(what);
@@ -40,8 +41,8 @@ impl Repeats {
         !is_full
     }
 
-    /// What has happened again since it was told a minute ago or more, and how often. What has not is
-    /// forgotten: it will be news again.
+    /// Returns the repeat count of each kind that was last logged at least a minute ago. A kind without repeats is
+    /// forgotten, so its next occurrence is logged at once.
     pub fn take_due(&self, now_ms: u64) -> Vec<(String, u64)> {
         let mut due = Vec::new();
         self.known.lock().retain(|what, known| {

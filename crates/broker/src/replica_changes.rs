@@ -1,4 +1,5 @@
-//! Logs and counts how the replicas of partitions change. Each change is told once, by the partition's leader.
+//! Logs and counts changes to the replicas of partitions. Only the partition's leader reports a change, so it appears
+//! once.
 
 use headwater_metadata::image::{Delta, PartitionImage};
 use headwater_node::Node;
@@ -6,7 +7,7 @@ use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
-/// Partitions that one line of the log names. A failover changes thousands in the same way.
+/// The most partitions that one log line names. A failover changes thousands in the same way.
 const NAMED_MAX: usize = 10;
 
 /// Counts since the broker started.

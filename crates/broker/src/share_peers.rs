@@ -9,7 +9,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use tokio::sync::mpsc;
 
-/// Sends the requests of one lane, and gives the node an answer to each.
+/// Sends the requests of one connection (lane), and passes each result to the node.
 pub(crate) async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<ShareAsk>>) {
     let Some(interference) = shared.upgrade().map(|shared| Arc::clone(&shared.interference)) else {
         return;
@@ -31,7 +31,7 @@ pub(crate) async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceive
     }
 }
 
-/// Keeps the connection only after an answer.
+/// Sends one request. Keeps the connection open only if a response arrives.
 async fn exchange(
     open: &mut Option<Open>,
     target: Option<Target>,

@@ -1,4 +1,4 @@
-//! What all threads of one broker share, and the delivery of the node's effects.
+//! The state that all threads of one broker share, and the delivery of the node's effects.
 
 use crate::applier::Applier;
 use crate::appointments::Appointments;
@@ -32,9 +32,9 @@ use std::sync::{Arc, OnceLock};
 /// Why a connection was refused.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Complaint {
-    /// The same for all that are counted together.
+    /// The category under which repeats are counted together.
     pub kind: &'static str,
-    /// With the numbers that the client sent.
+    /// The detailed message, which may include values that the client sent.
     pub reason: String,
 }
 
@@ -44,7 +44,7 @@ pub(crate) struct Shared {
     pub clock: Clock,
     pub interference: Arc<Interference>,
     pub mailboxes: Vec<Arc<Mailbox>>,
-    /// Connections of each worker, for dealing new ones to the least loaded.
+    /// Each worker's connection count, for assigning new connections to the least loaded.
     pub loads: Vec<AtomicUsize>,
     /// How long requests took, by worker.
     pub latencies: Vec<Latencies>,
@@ -58,7 +58,7 @@ pub(crate) struct Shared {
     pub jobs: Jobs,
     /// Opens logs.
     pub opening: Jobs,
-    /// Moves replicas between folders.
+    /// Moves replicas between log directories.
     pub moving: Jobs,
     /// Compacts logs.
     pub cleaning: Jobs,
@@ -73,23 +73,24 @@ pub(crate) struct Shared {
     /// Reaches other brokers.
     pub peers: Peers,
     pub trust: Trust,
-    /// Connections that were refused, or closed because of what came over them.
+    /// Connections that were rejected, or closed because of what the client sent.
     pub refused: AtomicU64,
-    /// Automatic creations of topics that the controller has refused.
+    /// Automatic topic creations that the controller has rejected.
     pub uncreated: AtomicU64,
-    /// What was told of those, and of topics that could not be created.
+    /// Rate-limits repeated warnings, such as for rejected connections and failed topic creations.
     pub repeats: Repeats,
-    /// Why the broker cannot go on, if it cannot.
+    /// The fatal error that stops the broker, if any.
     pub fatal: OnceLock<&'static str>,
 }
 
 impl Shared {
-    /// Does what a step of the node asked for, and what comes of that, until nothing is due.
+    /// Carries out the node's effects, and any that follow from them, until none are left.
     pub fn deliver(self: &Arc<Self>, out: &mut Outbox) {
         self.deliver_on(None, out);
     }
 
-    /// The same on the thread of a worker. Its own requests are not woken by mail, but returned.
+    /// Like `deliver`, on a worker's thread. Returns the wakes for that worker's own requests instead of sending them
+    /// to its mailbox.
     pub fn deliver_on(
         self: &Arc<Self>,
         worker: Option<u16>,
@@ -113,7 +114,7 @@ impl Shared {
         own
     }
 
-    /// A connection was refused, or ended because of what came over it.
+    /// Counts and logs a connection that was rejected, or closed because of what the client sent.
     pub fn tell_refused(&self, peer: IpAddr, complaint: &Complaint) {
         self.refused.fetch_add(1, Ordering::Relaxed);
         let Complaint { kind, reason } = complaint;
@@ -123,11 +124,11 @@ impl Shared {
         }
     }
 
-    /// Says which topics could not be created automatically, and why.
+    /// Logs which topics could not be created automatically, and why.
     fn tell_uncreated(&self, topics: &[String], outcome: Result<CommandReply, CommandError>) {
         let Ok(CommandReply::TopicsCreated(results)) = outcome else { return };
         for (topic, result) in topics.iter().zip(results) {
-            // Several clients ask for one topic at the same time.
+            // TOPIC_ALREADY_EXISTS is no failure, because several clients may request the same topic at once.
             let Err(error) = result else { continue };
             if error.code == ErrorCode::TopicAlreadyExists {
                 continue;
@@ -140,15 +141,14 @@ impl Shared {
         }
     }
 
-    /// Says how often things have happened again that were told before.
+    /// Logs how often earlier warnings have recurred.
     pub fn tell_repeats(&self) {
         for (what, count) in self.repeats.take_due(self.clock.monotonic_ms()) {
             tracing::warn!("{count} more {what} in the last minute");
         }
     }
 
-    /// Something went wrong behind which nothing can be trusted to work: the control thread stops the
-    /// broker.
+    /// Records a fatal error. The control thread then stops the broker.
     pub fn cannot_go_on(&self, why: &'static str) {
         // The first reason is the one that counts.
         let _ = self.fatal.set(why);
@@ -158,10 +158,10 @@ impl Shared {
 /// One delivery of an outbox.
 struct Round<'a> {
     shared: &'a Arc<Shared>,
-    /// The worker on whose thread it happens, and its wakes.
+    /// The worker whose thread runs this delivery. Its wakes go into `own`.
     worker: Option<u16>,
     own: &'a mut Vec<(Ticket, Wake)>,
-    /// By worker, so that each is woken once.
+    /// The wakes for other workers, grouped so that each is woken once.
     wakes: BTreeMap<u16, Vec<Message>>,
     /// Work that the node is to do now.
     due: Vec<Due>,
@@ -177,7 +177,7 @@ impl Shell for Round<'_> {
 
     fn submit(&mut self, command: Command, asker: Option<Asker>) {
         let shared = Arc::clone(self.shared);
-        // No request waits for the topics that a client has only asked about.
+        // No request waits for an automatic topic creation, so keep the names to log its failures.
         let asked_about = match &command {
             Command::CreateTopics(create) if asker.is_none() => {
                 create.topics.iter().map(|topic| topic.name.clone()).collect()

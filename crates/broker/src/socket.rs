@@ -1,9 +1,9 @@
-//! Sending answers: bytes from memory by writev, ranges of files by sendfile.
+//! Sends responses: bytes in memory with writev, and file ranges with sendfile.
 //!
 //! Short ranges are copied together with the bytes around them. One write costs less than three, and the client wakes once.
 //!
-//! What only Linux has (sendfile to a socket, `MSG_MORE`) stands behind this module; elsewhere a
-//! range is read into memory and written.
+//! This module hides the Linux-only features (sendfile to a socket, `MSG_MORE`). On other systems a range is read into
+//! memory and written.
 
 use crate::security::Session;
 use bytes::{Buf, Bytes};
@@ -29,7 +29,7 @@ thread_local! {
     static GATHERED: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// What is waiting to be sent on one connection.
+/// The unsent response data of one connection.
 #[derive(Default)]
 pub(crate) struct SendQueue {
     parts: VecDeque<ReplyPart>,
@@ -40,9 +40,9 @@ pub(crate) struct SendQueue {
 /// How far [`SendQueue::flush`] got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Flushed {
-    /// Everything is with the kernel.
+    /// Everything was written to the socket.
     All,
-    /// The socket takes no more for now.
+    /// The socket's send buffer is full.
     Blocked,
 }
 
@@ -64,7 +64,7 @@ impl SendQueue {
         self.parts.iter().map(bytes).sum::<u64>() + self.encrypted_bytes as u64
     }
 
-    /// Hands as much to the kernel as it takes.
+    /// Writes as much as the socket accepts.
     pub fn flush(&mut self, stream: &TcpStream) -> io::Result<Flushed> {
         loop {
             let gathered = self.parts_to_gather();
@@ -116,7 +116,7 @@ impl SendQueue {
     }
 
     fn send_gathered(&mut self, stream: &TcpStream, count: usize) -> io::Result<()> {
-        // A socket that is known to be full costs no read of a file.
+        // Do not read the files if the socket is known to be full.
         stream.try_io(Interest::WRITABLE, || Ok(()))?;
         let sent = GATHERED.with_borrow_mut(|buffer| {
             buffer.resize(GATHERED_BYTES_MAX, 0);
@@ -132,7 +132,7 @@ impl SendQueue {
         Ok(())
     }
 
-    /// The same through TLS. Only one batch is encrypted ahead of the socket.
+    /// Like `flush`, through TLS. Only one batch is encrypted ahead of the socket.
     pub fn flush_encrypted(
         &mut self,
         stream: &TcpStream,
@@ -200,7 +200,7 @@ impl SendQueue {
     }
 }
 
-/// Copies a whole part to the front of `room`, and gives its length.
+/// Copies a whole part to the front of `room`, and returns its length.
 fn copy_part(part: &ReplyPart, room: &mut [u8]) -> io::Result<usize> {
     let no_room = || io::Error::other("a part of an answer is larger than its buffer");
     match part {
@@ -216,7 +216,7 @@ fn copy_part(part: &ReplyPart, room: &mut [u8]) -> io::Result<usize> {
     }
 }
 
-/// Sends a header with a promise that its file range follows, so that both share packets.
+/// Sends a header with `MSG_MORE`, so that it shares packets with the file range that follows.
 #[cfg(target_os = "linux")]
 fn send_more(stream: &TcpStream, pieces: &[IoSlice<'_>]) -> io::Result<usize> {
     let Some(first) = pieces.first() else { return Ok(0) };
@@ -262,7 +262,8 @@ fn send_file(stream: &TcpStream, slice: &mut FileSlice) -> io::Result<FileSent> 
     Ok(FileSent::ReadInstead(bytes))
 }
 
-/// The length of a response has been announced; without its bytes the connection is of no use.
+/// The error for a file range that ends early. The response's length has already been announced, so the connection must
+/// close.
 pub(crate) fn shorter_than_promised() -> io::Error {
     io::Error::new(io::ErrorKind::UnexpectedEof, "a log file is shorter than it was")
 }

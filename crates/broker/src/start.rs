@@ -1,4 +1,4 @@
-//! From options to a broker that serves, step by step.
+//! The steps that turn options into a running broker.
 
 use crate::acceptor::{BoundListener, ListenError, bind};
 use crate::applier::Applier;
@@ -38,13 +38,13 @@ use thiserror::Error;
 
 /// For jobs that may block: deleting, measuring.
 const JOBS: JobOptions = JobOptions { threads: 1, name: "headwater-job", queued_max: 1024 };
-/// For the opening of logs, which after a crash reads much. At most one task a partition queues, and
-/// none of them may run on a worker.
+/// For opening logs, which reads a lot after a crash. The queue is unbounded because each partition queues at most one
+/// task, and none may run on a worker.
 const OPENING: JobOptions =
     JobOptions { threads: 4, name: "headwater-open", queued_max: usize::MAX };
 /// Threads for the disk's submitted operations, besides one for the commits of each log directory.
 const DISK_THREADS: usize = 2;
-/// For moves between folders, each of which queues one task at a time.
+/// For moves between log directories, each of which queues one task at a time.
 const MOVING: JobOptions =
     JobOptions { threads: 1, name: "headwater-move", queued_max: usize::MAX };
 /// For compaction; its tasks queue one after the other.
@@ -59,10 +59,10 @@ pub enum StartError {
     /// A listener cannot be opened.
     #[error(transparent)]
     Listen(#[from] ListenError),
-    /// The log folders cannot be used.
+    /// The log directories cannot be used.
     #[error(transparent)]
     Folders(#[from] OpenFoldersError),
-    /// A log folder cannot be written.
+    /// A log directory cannot be written.
     #[error(transparent)]
     Folder(#[from] FolderError),
     /// The metadata cannot be read or written.
@@ -71,22 +71,22 @@ pub enum StartError {
     /// The controller cannot take part in its quorum.
     #[error(transparent)]
     Quorum(#[from] headwater_controller::MemberError),
-    /// The broker could not go on before it had joined its cluster.
+    /// The broker hit a fatal error before it had joined its cluster.
     #[error("{0}")]
     CannotJoin(String),
     /// The broker was stopped before it had joined its cluster.
     #[error("the broker was stopped before it had joined its cluster")]
     Abandoned,
-    /// The metadata refuses this broker.
+    /// The controller rejected this broker.
     #[error("the cluster refuses this broker: {0}")]
     Refused(headwater_metadata::command::CommandError),
-    /// The temporary folder cannot be made.
+    /// The temporary directory cannot be created.
     #[error("the temporary directory cannot be made: {0}")]
     Temporary(#[source] std::io::Error),
     /// A thread or its runtime cannot be started.
     #[error("a thread cannot be started: {0}")]
     Thread(#[source] std::io::Error),
-    /// The system gives no random numbers.
+    /// The operating system's random number source failed.
     #[error("the system gives no random numbers: {0}")]
     Random(#[from] getrandom::Error),
     /// A thread of the broker has panicked, which is a bug.
@@ -94,14 +94,14 @@ pub enum StartError {
     Panicked,
 }
 
-/// What the handle knows of a broker that serves.
+/// The handle's view of a running broker.
 #[derive(Debug)]
 pub(crate) struct Started {
     pub addresses: Vec<(String, SocketAddr)>,
     pub metrics: Option<SocketAddr>,
     pub log_dirs: Vec<PathBuf>,
     pub cluster_id: String,
-    /// Gone when the broker is.
+    /// Cannot be upgraded once the broker has stopped.
     pub shared: Weak<Shared>,
     /// Removed when the handle is dropped.
     pub temporary: Option<tempfile::TempDir>,
@@ -111,9 +111,9 @@ pub(crate) struct Started {
 pub(crate) struct Prepared {
     pub shared: Arc<Shared>,
     pub listeners: Vec<BoundListener>,
-    /// The port of metrics and health, where there is one.
+    /// The listener for metrics and health checks, if enabled.
     pub admin: Option<BoundListener>,
-    /// Where other nodes reach this node's controller, if they can. The first is advertised.
+    /// The controller's listeners for other nodes, if any. The first is advertised.
     pub controller_listeners: Vec<BoundListener>,
     /// Whether this node connects to a quorum or listens for one.
     pub is_member: bool,
@@ -127,7 +127,7 @@ pub(crate) struct Prepared {
     pub temporary: Option<tempfile::TempDir>,
 }
 
-/// Opens folders and listeners and puts the node together; blocks on the disk.
+/// Opens the log directories and listeners, and builds the node. Blocks on disk I/O.
 pub(crate) fn prepare(
     options: &BrokerOptions,
     quorum: Arc<dyn QuorumSource>,
@@ -150,7 +150,7 @@ pub(crate) fn prepare(
     schemas::checked_settings(&server).map_err(StartError::CannotJoin)?;
     let bucket = Bucket::open(&server, options.open_cloud_store).map_err(StartError::CannotJoin)?;
     trust.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    // Ports first: nothing is written where the broker could not serve anyway.
+    // Bind the ports first, so that a broker that cannot listen writes nothing to disk.
     let backlog = BrokerConfig::resolve(Layers::at_start(&server)).socket_listen_backlog_size;
     let listeners = server
         .listeners
@@ -178,7 +178,7 @@ pub(crate) fn prepare(
         Some(wrap) => wrap(disk),
         None => disk,
     };
-    // Before the folders are opened, because whatever fails afterwards has to leave them as they were.
+    // Do these fallible steps before opening the log directories, because any later failure must restore them.
     let start_jobs = |options| Jobs::start(options).map_err(StartError::Thread);
     let (jobs, opening) = (start_jobs(JOBS)?, start_jobs(OPENING)?);
     let (moving, cleaning) = (start_jobs(MOVING)?, start_jobs(CLEANING)?);
@@ -232,7 +232,7 @@ pub(crate) fn prepare(
         fatal: OnceLock::new(),
     });
     shared.node.set_remote_tier(Arc::clone(&shared.tier) as _);
-    // The disk outlives nobody: it holds the shared parts weakly.
+    // The disk holds only a weak reference, so it does not keep the broker alive.
     let _ = completes_to.set(Arc::downgrade(&shared));
     let endpoints = endpoints(&server.advertised_listeners, &listeners);
     Ok(Prepared {
@@ -250,7 +250,8 @@ pub(crate) fn prepare(
     })
 }
 
-/// Opens the ports for other nodes. A node that may be a cluster of its own starts without them if it must.
+/// Opens the controller listeners. If that fails, a broker whose settings name no other controllers starts without
+/// them.
 fn open_controller_listeners(
     server: &ServerConfig,
     backlog: i32,
@@ -269,8 +270,8 @@ fn open_controller_listeners(
     }
 }
 
-/// Opens the port for metrics. Nobody has chosen the default one, so where another broker of this
-/// machine has it, any other will do.
+/// Opens the metrics port. If the default port is in use, for example by another broker, this takes a free one, because
+/// the operator did not choose it.
 fn open_admin(
     server: &ServerConfig,
     listener: &MetricsListener,
@@ -297,7 +298,7 @@ fn worker_count(server: &ServerConfig) -> usize {
     server.worker_threads.unwrap_or_else(cores).clamp(1, WORKERS_MAX)
 }
 
-/// Logs the damaged files of a folder, and the work of its journal after a crash.
+/// Logs a log directory's damaged files, and its journal replay after a crash.
 fn tell_of_replay(folder: &LogFolder) {
     for name in folder.damaged_files() {
         tracing::error!(
@@ -318,7 +319,7 @@ fn tell_of_replay(folder: &LogFolder) {
     }
 }
 
-/// Opens every log folder; a new cluster's id is drawn where none of them names one.
+/// Opens every log directory. Generates a cluster id if neither they nor the settings have one.
 pub(crate) fn open_folders(
     server: &ServerConfig,
     disk: &Arc<dyn Disk>,
@@ -344,8 +345,7 @@ pub(crate) fn open_folders(
     Ok((folders, cluster_id))
 }
 
-/// The endpoints that others are told: the advertised ones, with the bound port and
-/// this machine's name where nothing else was said.
+/// The endpoints to advertise. The bound port replaces port 0, and this machine's name replaces an empty host.
 pub(crate) fn endpoints(advertised: &[Listener], bound: &[BoundListener]) -> Vec<Endpoint> {
     advertised
         .iter()
@@ -372,7 +372,7 @@ pub(crate) fn endpoints(advertised: &[Listener], bound: &[BoundListener]) -> Vec
         .collect()
 }
 
-/// This machine's own name, or loopback where it has none.
+/// This machine's host name, or `localhost` if it has none.
 fn this_host() -> String {
     let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
     if name.is_empty() { "localhost".to_owned() } else { name }

@@ -1,15 +1,15 @@
 //! The token bucket of a mirror, and of the uploads or the downloads of tiered storage.
 
-/// Unused bytes are saved for this long.
+/// Unused quota accumulates for at most this long.
 const BURST_MS: u64 = 1_000;
-/// One fetch asks for this part of a second's bytes.
+/// One fetch requests the rate divided by this.
 const FETCHES_PER_SECOND: u64 = 10;
 
 #[derive(Default)]
 pub(crate) struct Throttle {
     /// Bytes a second.
     rate: Option<u64>,
-    /// The time at which the rate has paid for all bytes so far.
+    /// The time at which all bytes charged so far are within the rate.
     paid_us: u64,
 }
 
@@ -28,7 +28,8 @@ impl Throttle {
         bytes.and_then(|bytes| i32::try_from(bytes).ok()).unwrap_or(i32::MAX)
     }
 
-    /// Charges the bytes if no wait is left, and gives that wait. A new rate forgets the earlier bytes.
+    /// Returns the remaining throttle time in ms, and charges the bytes only if it is 0. A changed rate resets the
+    /// bucket.
     pub fn admit(&mut self, rate: u64, bytes: u64, now_ms: u64) -> u64 {
         if self.rate != Some(rate.max(1)) {
             *self = Self::new(Some(rate), now_ms);

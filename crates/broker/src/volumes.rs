@@ -1,14 +1,14 @@
-//! Finds the volume that a container file for another Kafka image has mounted.
+//! Finds the data volume in a container setup that was written for another Kafka image.
 //!
-//! Such a file often sets no `log.dirs`, because its image has a default. Data beside the volume would end with the
+//! Such a setup often omits `log.dirs`, because its image has a default. Data outside the volume would be lost with the
 //! container.
 
 use headwater_metadata::config::{ServerConfigBuilder, ServerConfigError};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-/// The default log folders of the images of Confluent, Bitnami and Apache, each with the highest folder above it that
-/// users mount for it.
+/// The default log directories of the Confluent, Bitnami and Apache images, each with the highest ancestor that users
+/// mount for it.
 const FOLDERS: [(&str, &str); 4] = [
     ("/var/lib/kafka/data", "/var/lib/kafka"),
     ("/bitnami/kafka/data", "/bitnami"),
@@ -16,8 +16,8 @@ const FOLDERS: [(&str, &str); 4] = [
     ("/tmp/kafka-logs", "/tmp/kafka-logs"),
 ];
 
-/// If the user has named no log folder, and a volume is mounted where other Kafka images store, makes that the default.
-/// A default folder that a broker has used stays in use, with a warning.
+/// If the user has set no log directory, and a volume is mounted where other Kafka images keep their data, makes that
+/// the default. A default directory that a broker has already used stays in use, with a warning.
 ///
 /// # Errors
 /// Several such volumes are mounted. The user must set `log.dirs`.
@@ -34,7 +34,7 @@ fn begins_device(folder: &Path) -> bool {
     device(folder).is_some_and(|own| Some(own) != folder.parent().and_then(device))
 }
 
-/// Those of the [`FOLDERS`] that lie on a volume.
+/// The entries of [`FOLDERS`] that are on a mounted volume.
 fn mounted(table: &str, begins_device: fn(&Path) -> bool) -> Vec<&'static str> {
     let points: Vec<_> =
         table.lines().filter_map(|line| line.split(' ').nth(4)).map(Path::new).collect();
@@ -51,7 +51,7 @@ fn choose(
 ) -> Result<ServerConfigBuilder, ServerConfigError> {
     let Some(&volume) = volumes.first() else { return Ok(settings) };
     let on_volume = settings.clone().preset("log.dirs", volume);
-    // The caller hears of faults when it builds the settings.
+    // Ignore invalid settings here. The caller gets the error when it builds them.
     let [before, after] = [&settings, &on_volume]
         .map(|one| one.clone().build().map(|server| server.log_dirs).unwrap_or_default());
     if before == after {

@@ -27,26 +27,26 @@ use tokio::net::TcpStream;
 use tokio::runtime::LocalOptions;
 use tokio::sync::Notify;
 
-/// How often connections look whether they have been idle or slow for too long.
+/// How often connections check whether they have been idle or slow for too long.
 const SWEEP_EVERY: Duration = Duration::from_secs(5);
-/// The same where `connections.max.idle.ms` is shorter than that.
+/// The minimum sweep interval. A short `connections.max.idle.ms` lowers the interval to no less than this.
 const SWEEP_LEAST: Duration = Duration::from_millis(100);
-/// How long answers that are ready may take to leave once the broker stops.
+/// How long a stopping broker waits for ready responses to be sent.
 const STOP_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long a TLS handshake may take, unless `connections.max.idle.ms` is less.
 const HANDSHAKE_TIME_MAX_MS: u64 = 30_000;
 
-/// What the tasks of one worker thread share.
+/// The state that the tasks of one worker thread share.
 pub(crate) struct WorkerShell {
     shared: Arc<Shared>,
     index: usize,
     worker: RefCell<Worker>,
     out: RefCell<Outbox>,
-    /// Rung when a connection has something to do besides its socket.
+    /// Notified when a connection has work other than socket I/O.
     bells: RefCell<BTreeMap<ConnectionId, Rc<Notify>>>,
-    /// Into which all connections read.
+    /// The read buffer that all of this worker's connections share.
     buffer: RefCell<BytesMut>,
-    /// When the timer of the deadlines goes off, on the monotonic clock. It may be early, but never late.
+    /// When the request deadline timer fires, on the monotonic clock. It may be early, but never late.
     timer_ms: Cell<u64>,
     deadline_changed: Notify,
     stopping: Cell<bool>,
@@ -55,7 +55,7 @@ pub(crate) struct WorkerShell {
     idle_max_ms: u64,
 }
 
-/// Runs a worker until it is told to stop; the body of its thread.
+/// The body of a worker thread. Runs until it receives `Message::Stop`.
 pub(crate) fn run(shared: Arc<Shared>, index: u16) -> std::io::Result<()> {
     let _ends = shared.mailboxes.get(usize::from(index)).map(|mine| EndsMailbox(Arc::clone(mine)));
     let mut builder = tokio::runtime::Builder::new_current_thread();
@@ -88,7 +88,7 @@ pub(crate) fn run(shared: Arc<Shared>, index: u16) -> std::io::Result<()> {
     Ok(())
 }
 
-/// Sees to it that no more connections are dealt to a worker, however it ends.
+/// Ensures that a worker gets no new connections after it exits, for whatever reason.
 struct EndsMailbox(Arc<Mailbox>);
 
 impl Drop for EndsMailbox {
@@ -243,7 +243,8 @@ impl WorkerShell {
         handled
     }
 
-    /// Sets the timer anew only for an earlier deadline. Most requests end before theirs, and each new timer costs system calls.
+    /// Resets the timer only for an earlier deadline. Most requests complete before their deadline, and each new timer
+    /// costs system calls.
     fn advance_timer(&self, worker: &Worker) {
         if let Some(due_ms) = worker.next_deadline().filter(|due_ms| *due_ms < self.timer_ms.get())
         {
@@ -252,17 +253,17 @@ impl WorkerShell {
         }
     }
 
-    /// Ends a round of requests: what was written is synced, what was asked for is done.
+    /// Ends a round of requests: starts the syncs for their writes, and carries out their effects.
     pub fn end_round(&self) {
         let own = self.deliver(u16::try_from(self.index).ok());
         if !own.is_empty() {
             own.into_iter().for_each(|(ticket, wake)| self.resume(ticket, wake));
-            // The worker mails the wake-ups that these cause, so that other connections get their turn.
+            // Send any further wakes through the mailbox, so that other connections get their turn.
             self.deliver(None);
         }
     }
 
-    /// Returns the wakes for the worker with this number.
+    /// Ends the node's round and delivers its effects. Returns the wakes for `worker`.
     fn deliver(&self, worker: Option<u16>) -> Vec<(Ticket, Wake)> {
         let ended = catch_unwind(AssertUnwindSafe(|| {
             let mut out = self.out.borrow_mut();
@@ -270,13 +271,13 @@ impl WorkerShell {
             self.shared.deliver_on(worker, &mut out)
         }));
         ended.unwrap_or_else(|_| {
-            // Nobody knows what was left undone, a sync perhaps.
+            // The panic may have left anything undone, even a sync.
             self.shared.cannot_go_on("a round of requests could not be ended");
             Vec::new()
         })
     }
 
-    /// Resumes a request. One that panics costs its connection and nothing else.
+    /// Resumes a request. A panic closes only that request's connection.
     fn resume(&self, ticket: Ticket, wake: Wake) {
         let now = self.shared.clock.now();
         let waits = self.worker.borrow().connection_of(ticket);
@@ -312,7 +313,7 @@ impl WorkerShell {
     fn expire(&self) {
         let now = self.shared.clock.now();
         loop {
-            // Not in the loop's head, where it would stay borrowed.
+            // Not a `while let`, which would keep the worker borrowed in the loop's body.
             let expired = self.worker.borrow_mut().pop_expired(now);
             let Some(ticket) = expired else { break };
             self.resume(ticket, Wake::Deadline);
@@ -336,8 +337,8 @@ impl WorkerShell {
         self.bells.borrow().get(&id).cloned()
     }
 
-    /// Hands over the answers whose turn it is. Returns how many requests are left, and whether the node wants the
-    /// connection closed, because one of its requests has no answer.
+    /// Passes the responses that are next in order to `take`. Returns how many requests remain, and whether the node
+    /// wants the connection closed because a request cannot be answered.
     pub fn take_answers(&self, id: ConnectionId, take: impl FnMut(Reply)) -> (usize, bool) {
         let mut worker = self.worker.borrow_mut();
         let Some(connection) = worker.connection(id) else { return (0, false) };
@@ -367,7 +368,7 @@ impl WorkerShell {
         )
     }
 
-    /// Why the login of a connection that ends has failed, if it has.
+    /// The reason why a closing connection's login failed, if it did.
     pub fn login_complaint(&self, id: ConnectionId) -> Option<Complaint> {
         let reason = self.worker.borrow_mut().connection(id)?.login_failure()?;
         Some(Complaint { kind: "failed logins", reason })
@@ -398,38 +399,38 @@ impl WorkerShell {
         &self.shared.interference
     }
 
-    /// Says why a connection was refused, or given up.
+    /// Logs why a connection was rejected or closed.
     pub fn tell_refused(&self, peer: IpAddr, complaint: &Complaint) {
         self.shared.tell_refused(peer, complaint);
     }
 
-    /// Counts how long requests took that have just been answered.
+    /// Records the latencies of requests whose responses have just been sent.
     pub fn count_answered(&self, answered: impl Iterator<Item = Taken>, now_us: u64) {
         if let Some(latencies) = self.shared.latencies.get(self.index) {
             answered.for_each(|request| latencies.count(request, now_us));
         }
     }
 
-    /// Counts a request that waits for its answer from now on.
+    /// Counts a request as waiting for its response.
     pub fn begin_wait(&self, api_key: i16) {
         if let Some(latencies) = self.shared.latencies.get(self.index) {
             latencies.begin_wait(api_key);
         }
     }
 
-    /// Counts it no longer.
+    /// Stops counting a request as waiting.
     pub fn end_wait(&self, api_key: i16) {
         if let Some(latencies) = self.shared.latencies.get(self.index) {
             latencies.end_wait(api_key);
         }
     }
 
-    /// Milliseconds since the start, for judging who is at the other end of a connection.
+    /// Real milliseconds since the broker's start, for connection timeouts.
     pub fn elapsed_ms(&self) -> u64 {
         self.shared.clock.elapsed_ms()
     }
 
-    /// The same in microseconds.
+    /// Like `elapsed_ms`, in microseconds.
     pub fn elapsed_us(&self) -> u64 {
         self.shared.clock.elapsed_us()
     }
@@ -442,7 +443,7 @@ impl WorkerShell {
         self.stopping.get()
     }
 
-    /// Forgets a connection whose task ends.
+    /// Removes the state of a connection whose task is ending.
     pub fn forget(&self, id: ConnectionId) {
         self.worker.borrow_mut().disconnect_into(&self.shared.node, id, &mut self.out.borrow_mut());
         self.bells.borrow_mut().remove(&id);

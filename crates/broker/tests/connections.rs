@@ -1,4 +1,4 @@
-//! Connections that misbehave or do nothing cost themselves and nobody else.
+//! Misbehaving or idle connections do not affect other clients.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
@@ -43,13 +43,13 @@ fn good_frame() -> Vec<u8> {
     framed(&ApiVersionsRequest::default(), 0)
 }
 
-/// Asks and reads the answer to its end.
+/// Sends a request and reads the whole response.
 fn is_served(mut stream: &TcpStream) -> bool {
     stream.write_all(&good_frame()).expect("sent");
     is_answered(stream)
 }
 
-/// Reads an answer to its end.
+/// Reads one whole response.
 fn is_answered(mut stream: &TcpStream) -> bool {
     let mut length = [0; 4];
     stream.read_exact(&mut length).expect("an answer in time");
@@ -58,10 +58,10 @@ fn is_answered(mut stream: &TcpStream) -> bool {
     answer[..4] == 7i32.to_be_bytes()
 }
 
-/// Whether the peer has closed it without saying anything more.
+/// Whether the peer has closed the connection without sending more bytes.
 fn is_closed(mut stream: &TcpStream) -> bool {
     let mut rest = Vec::new();
-    // A reset is a way to close as well.
+    // A reset also counts as a close.
     let _ = stream.read_to_end(&mut rest);
     rest.is_empty()
 }
@@ -89,7 +89,7 @@ async fn a_malformed_frame_costs_its_connection_alone() {
         assert!(is_closed(&stream), "{what}");
         assert!(is_served(&other), "{what}: the others are served");
     }
-    // One that ends within a frame.
+    // A connection that closes in the middle of a frame.
     let mut stream = connect(&broker);
     stream.write_all(&good_frame()[..6]).expect("sent");
     stream.shutdown(Shutdown::Write).expect("closed");
@@ -149,7 +149,7 @@ async fn a_large_request_takes_no_room_before_its_turn() {
     admin.write_all(&framed(&create, 5)).expect("sent");
     assert!(is_answered(&admin));
 
-    // Topics that are not there.
+    // These topics do not exist.
     let large = delete(&vec!["x".repeat(200).as_str(); 12_000]);
     assert!(large.len() > 2 << 20);
     let begun_bytes = 1_000;
@@ -167,7 +167,7 @@ async fn a_large_request_takes_no_room_before_its_turn() {
     other.write_all(&large).expect("sent");
     assert!(is_answered(&other), "nobody holds its room");
 
-    // The end of the topic ends the fetches.
+    // Deleting the topic completes the fetches.
     admin.write_all(&delete(&["quiet"])).expect("sent");
     assert!(is_answered(&admin));
     for mut stream in waiting {
@@ -178,7 +178,7 @@ async fn a_large_request_takes_no_room_before_its_turn() {
     broker.shutdown().await.expect("stopped cleanly");
 }
 
-/// Both ends of all connections are in this process; many systems allow 1,024 files unless asked.
+/// Both ends of every connection are in this process, and many systems allow only 1,024 open files by default.
 fn raise_open_files_limit() {
     let limit = getrlimit(Resource::Nofile);
     let enough = Some(limit.maximum.unwrap_or(8_192).min(8_192)).max(limit.current);
@@ -192,7 +192,7 @@ async fn a_thousand_idle_connections_are_in_nobodys_way() {
     let idle: Vec<_> = (0..1_000).map(|_| connect(&broker)).collect();
     let active = connect(&broker);
     assert!(is_served(&active));
-    // The first, the last and one between of them wake up.
+    // The first, a middle and the last idle connection still work.
     for index in [0, 500, 999] {
         assert!(is_served(&idle[index]), "{index}");
     }
@@ -250,6 +250,6 @@ fn a_listener_accepts_no_faster_than_its_own_rate() {
         stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
         assert!(is_served(&stream));
     }
-    // A rested listener takes two at once. A slow machine only adds time.
+    // An idle listener accepts two connections at once. A slow machine only adds time.
     assert!(begun.elapsed() >= Duration::from_millis(500));
 }

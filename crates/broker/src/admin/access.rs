@@ -1,4 +1,4 @@
-//! The TLS of the admin port, and the clients that may change something there.
+//! TLS and access control for the admin port.
 
 use headwater_metadata::config::ServerConfig;
 use headwater_security::{Principal, Secret};
@@ -22,13 +22,13 @@ pub(crate) fn uses_tls(server: &ServerConfig) -> bool {
         && server.setting(TLS).is_some_and(|text| !text.eq_ignore_ascii_case("false"))
 }
 
-/// Probes have no certificate, so the node's general `ssl.client.auth` does not count here.
+/// Health probes have no certificate, so the node-wide `ssl.client.auth` does not apply here.
 pub(crate) fn client_auth(server: &ServerConfig) -> Option<String> {
     let own = server.listener_settings(LISTENER).own("ssl.client.auth");
     own.or_else(|| server.setting(PRINCIPALS).map(|_| "requested".to_owned()))
 }
 
-/// Refuses settings that would protect less than they seem to.
+/// Rejects settings that would protect less than they seem to.
 pub(crate) fn check(server: &ServerConfig) -> Result<(), String> {
     if server.setting(TOKEN).is_some_and(|token| token.is_empty() || token.starts_with("${")) {
         return Err(format!(
@@ -52,7 +52,8 @@ pub(crate) fn check(server: &ServerConfig) -> Result<(), String> {
     }
 }
 
-/// Says what the port leaves open to other machines, if the operator has closed something else.
+/// Returns a warning if other machines can use the port insecurely, although the operator has set a token or secured a
+/// listener.
 pub(crate) fn warning(server: &ServerConfig) -> Option<String> {
     let host = &server.metrics_listener.as_ref()?.host;
     if !server.metrics_remote_changes
@@ -83,18 +84,18 @@ fn entries(list: &str) -> impl Iterator<Item = &str> {
 /// The other end of a connection.
 pub(super) struct Caller {
     pub address: IpAddr,
-    /// The owner of its certificate.
+    /// The principal from its client certificate.
     pub principal: Option<Principal>,
 }
 
 impl Caller {
-    /// The answer to a change that this caller may not make. `authorization` is the header of that name.
+    /// Returns the error response if this caller may not make changes. `authorization` is the `Authorization` header.
     pub fn refusal(
         &self,
         server: &ServerConfig,
         authorization: Option<&str>,
     ) -> Option<(StatusCode, &'static str)> {
-        // A socket for both families names an IPv4 client by an IPv6 address.
+        // A dual-stack socket reports an IPv4 client with an IPv4-mapped IPv6 address.
         if !server.metrics_remote_changes && !self.address.to_canonical().is_loopback() {
             return Some((StatusCode::FORBIDDEN, ONLY_FROM_HERE));
         }

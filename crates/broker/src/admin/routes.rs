@@ -1,4 +1,4 @@
-//! The paths of the admin port and their answers.
+//! The admin port's routes and handlers.
 
 use super::LogLevel;
 use crate::shared::Shared;
@@ -15,20 +15,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::sync::Semaphore;
 
-/// Longest body taken: the name of a topic or a level, or a list of `target=level`.
+/// The maximum size of a request body, which holds a topic name, a log level or a list of `target=level`.
 const BODY_BYTES_MAX: usize = 4096;
-/// An order may name its node in this header, as `CLUSTER_ID/NODE_ID`. Other nodes refuse it then.
+/// A compaction request may name its target node in this header, as `CLUSTER_ID/NODE_ID`. Any other node then rejects
+/// it.
 const MEANT_NODE: &str = "headwater-node";
 const NOT_JOINED: &str = "the node has not joined its cluster yet\n";
 
 type Answer = (StatusCode, String);
 
-/// Each kind of answer that walks the partitions has one permit. So a disk that hangs holds one thread at most.
+/// Each kind of request that iterates over the partitions has one permit, so a hung disk blocks at most one thread.
 #[derive(Clone)]
 struct Port {
     shared: Arc<Shared>,
     log_level: LogLevel,
-    /// For answers that take the partitions' locks.
+    /// The permit for requests that take partition locks.
     locking: Arc<Semaphore>,
     readiness: Arc<Semaphore>,
 }
@@ -102,7 +103,7 @@ async fn order_compaction(
     aside(&locking, move || compact(&shared, meant, topic)).await
 }
 
-/// Has the topic named by the body compacted now.
+/// Triggers compaction of the topic named in the body.
 fn compact(shared: &Arc<Shared>, meant: Option<HeaderValue>, topic: Option<String>) -> Answer {
     let Some(topic) = topic else {
         return text(StatusCode::BAD_REQUEST, "the body must be a topic's name\n");
@@ -132,7 +133,7 @@ fn compact(shared: &Arc<Shared>, meant: Option<HeaderValue>, topic: Option<Strin
     }
 }
 
-/// Makes an answer on another thread, because this one sends the broker's heartbeats.
+/// Builds a response on another thread, because this one sends the broker's heartbeats.
 async fn aside(turn: &Arc<Semaphore>, make: impl FnOnce() -> Answer + Send + 'static) -> Answer {
     let permit = Arc::clone(turn).acquire_owned().await;
     let made = tokio::task::spawn_blocking(move || {
@@ -142,7 +143,7 @@ async fn aside(turn: &Arc<Semaphore>, make: impl FnOnce() -> Answer + Send + 'st
     made.await.unwrap_or_else(|error| text(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n")))
 }
 
-/// The text that came with a request, unless it is none, too long or too slow.
+/// Reads the request body. Returns `None` if it is not UTF-8, is too long or arrives too slowly.
 async fn body_of(body: Body) -> Option<String> {
     let bytes = tokio::time::timeout(super::STEP_TIME_MAX, to_bytes(body, BODY_BYTES_MAX)).await;
     String::from_utf8(bytes.ok()?.ok()?.into()).ok()

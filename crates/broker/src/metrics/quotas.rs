@@ -4,7 +4,7 @@ use super::Page;
 use crate::shared::Shared;
 use headwater_metadata::extension::{QuotaEntity, QuotaKey};
 
-/// The names of the rate and of the delay.
+/// The metric names of a quota's rate and throttle time.
 fn names(key: QuotaKey) -> Option<[&'static str; 2]> {
     Some(match key {
         QuotaKey::Produce => {
@@ -44,7 +44,7 @@ pub(super) fn render(page: &mut Page, shared: &Shared) {
     }
 }
 
-/// Prometheus takes an empty label for a missing one, so the empty name gets a text.
+/// Prometheus treats an empty label as missing, so an empty name is shown as `<default>`.
 fn labels(QuotaEntity { user, client_id, ip }: &QuotaEntity) -> Vec<(&str, &str)> {
     let parts = [("user", user), ("client_id", client_id), ("ip", ip)].into_iter();
     let named = parts.filter_map(|(label, name)| Some((label, name.as_deref()?)));

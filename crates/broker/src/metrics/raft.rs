@@ -1,4 +1,4 @@
-//! This node's place in the metadata quorum, under the names of Kafka's `raft-metrics`.
+//! This node's state in the metadata quorum, under the names of Kafka's `raft-metrics`.
 
 use super::Page;
 use crate::shared::Shared;

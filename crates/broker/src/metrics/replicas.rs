@@ -1,7 +1,7 @@
 //! Metrics of replication and of the controller.
 //!
 //! As in Kafka, a `replicamanager` metric counts a partition on its leader only, so the sum over all brokers is right.
-//! Each node tells the `kafkacontroller` metrics of the whole cluster.
+//! Every node reports the `kafkacontroller` metrics of the whole cluster.
 
 use super::Page;
 use crate::shared::Shared;

@@ -1,4 +1,5 @@
-//! Limits the secrets and files of a broker that a mirror may use, because its author chooses where they are sent.
+//! Limits which of the broker's secrets and files a mirror may use, because the user who creates the mirror chooses
+//! where they are sent.
 
 use headwater_security::jaas;
 use std::collections::BTreeMap;
@@ -33,7 +34,7 @@ pub(super) fn check_references(given: &Settings, allowed: &str) -> Result<(), St
     Ok(())
 }
 
-/// It takes resolved settings, and reads no file.
+/// Checks that the resolved settings name only allowed files. Reads no file.
 pub(super) fn check_files(settings: &Settings, allowed: &str) -> Result<(), String> {
     for (name, text) in settings {
         let text = text.trim();

@@ -16,7 +16,7 @@ const INTERVAL: &str = "mirror.sync.interval.ms";
 const ACLS: &str = "mirror.sync.acls";
 const QUOTAS: &str = "mirror.sync.quotas";
 
-/// All other settings are the client's.
+/// The mirror's own settings. All others are passed to the client.
 const OWN_SETTINGS: [&str; 10] = [
     "topics.include",
     "topics.exclude",
@@ -30,7 +30,7 @@ const OWN_SETTINGS: [&str; 10] = [
     MirrorSettings::REVERSE,
 ];
 
-/// Topics that begin like this describe the source's own brokers.
+/// Topics with these prefixes describe the source's own brokers.
 const BROKER_TOPICS: [&str; 6] = [
     "__cluster_metadata",
     "__remote_log_metadata",
@@ -42,7 +42,7 @@ const BROKER_TOPICS: [&str; 6] = [
 
 const INTERVAL_MS: u32 = 5_000;
 const INTERVAL_MS_MIN: u32 = 50;
-/// The caller repeats a failed call, and reports the reason meanwhile.
+/// The caller retries a failed call, and reports the error meanwhile.
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const BOOTSTRAP_ATTEMPTS_MAX: u32 = 3;
 const CLIENT_ID: &str = "headwater-mirror";
@@ -62,7 +62,7 @@ pub(super) struct Config {
 }
 
 impl Config {
-    /// [`connect`] checks the client's settings.
+    /// Parses the mirror's own settings. [`connect`] checks the client's.
     pub fn parse(settings: &MirrorSettings) -> Result<Self, String> {
         if value(settings, BOOTSTRAP).is_none() {
             return Err(format!("{BOOTSTRAP} must name the source"));
@@ -101,7 +101,7 @@ impl Config {
     }
 }
 
-/// An empty value counts as none.
+/// An empty value counts as unset.
 fn value<'a>(settings: &'a MirrorSettings, name: &str) -> Option<&'a str> {
     settings.get(name).filter(|text| !text.is_empty())
 }
@@ -127,7 +127,7 @@ impl Filter {
     fn parse(settings: &MirrorSettings, kind: &str) -> Result<Self, String> {
         let patterns = |name: String| -> Result<Vec<Regex>, String> {
             let compile = |pattern: &str| {
-                // Alone first, so that `a)|(b` cannot escape from the anchors.
+                // Compile the bare pattern first, so that `a)|(b` cannot escape the anchors.
                 let whole =
                     Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")));
                 whole.map_err(|_| format!("{name}: '{pattern}' is not a regular expression"))

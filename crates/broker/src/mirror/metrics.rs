@@ -7,15 +7,16 @@ use headwater_node::internal::MirrorProgress;
 use headwater_types::TopicPartition;
 use std::collections::BTreeMap;
 
-/// The figures of one mirror's fetch task.
+/// The statistics of one mirror's fetch task.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Figures {
     pub bytes: u64,
-    /// The last good fetch of the partition that has waited longest. `None` while nothing is to be fetched.
+    /// The time of the last successful fetch of the partition that has waited longest. `None` while there is nothing to
+    /// fetch.
     pub heard_ms: Option<u64>,
 }
 
-/// The offsets that the source has beyond our high watermark.
+/// How many offsets the source is ahead of our high watermark.
 pub(super) fn lag(progress: &MirrorProgress) -> Option<i64> {
     Some(progress.source_end?.0.saturating_sub(progress.position.high_watermark.0).max(0))
 }
@@ -30,7 +31,7 @@ pub(crate) fn render(page: &mut Page, shared: &Shared) {
         let labels = [("mirror", name)];
         page.add("headwater_mirror_bytes_total", &labels, figures.bytes);
         page.add("headwater_mirror_source_silence_seconds", &labels, silence_ms / 1_000);
-        // A paused topic has no silence, and its lag stands still or is unknown.
+        // A paused topic does not count towards the silence metric, and its lag is frozen or unknown.
         let paused =
             view.image.topics_of_mirror(name).filter(|entry| entry.state == MirrorState::Paused);
         page.add("headwater_mirror_paused_topics", &labels, paused.count());

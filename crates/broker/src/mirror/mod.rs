@@ -28,7 +28,7 @@ use tokio::task::{LocalSet, spawn_local};
 
 /// Our leader epoch is raised to this much above the source's.
 const EPOCH_HEADROOM: i32 = 100;
-/// It is raised when it is less than this above.
+/// Our leader epoch is raised when it exceeds the source's by less than this.
 const EPOCH_HEADROOM_MIN: i32 = 10;
 /// How long the controller may take for a command.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -40,7 +40,7 @@ const RESTART_AFTER: Duration = Duration::from_secs(1);
 pub(crate) struct Mirrors {
     changed: Notify,
     thread: Mutex<Thread>,
-    /// By mirror.
+    /// Fetch statistics, by mirror name.
     figures: Mutex<BTreeMap<String, metrics::Figures>>,
 }
 
@@ -54,7 +54,7 @@ enum Thread {
 }
 
 impl Mirrors {
-    /// Tells the thread to end, and returns it. No other starts afterwards.
+    /// Signals the thread to stop, and returns its handle. No new thread starts afterwards.
     pub fn stop(&self) -> Option<JoinHandle<io::Result<()>>> {
         let before = std::mem::replace(&mut *self.thread.lock(), Thread::Stopped);
         let Thread::Running(stop, thread) = before else { return None };
@@ -63,7 +63,7 @@ impl Mirrors {
     }
 }
 
-/// Has the thread start with the first mirror or probe.
+/// Arranges for the thread to start when the first mirror or probe appears.
 pub(crate) fn start(shared: &Arc<Shared>) {
     let weak = Arc::downgrade(shared);
     shared.node.mirror_board().on_change(Box::new(move || {
@@ -112,7 +112,7 @@ fn run(shared: &Arc<Shared>, stopped: oneshot::Receiver<()>) -> io::Result<()> {
 
 /// A task that ends when this is dropped.
 struct Task {
-    /// The mirror when the task began.
+    /// The mirror's definition when the task started.
     mirror: Mirror,
     handle: tokio::task::JoinHandle<()>,
 }
@@ -182,7 +182,7 @@ async fn supervise(shared: Arc<Shared>) {
     }
 }
 
-/// Ends the tasks that are unwanted or out of date, and names their mirrors.
+/// Stops the tasks that are unwanted or out of date, and returns the names of their mirrors.
 fn end_tasks(tasks: &mut BTreeMap<String, Task>, image: &Image, are_wanted: bool) -> Vec<String> {
     let mut ended = Vec::new();
     tasks.retain(|name, task| {
@@ -203,7 +203,7 @@ fn leads_copy(image: &Image, me: BrokerId, key: TopicPartition) -> bool {
 }
 
 /// Submits a command to the active controller, and returns once this node's view has the result. All nodes can read the
-/// command, because a mirror exists only at a level that has all commands of its tasks.
+/// command, because a mirror exists only at a feature level that supports every command its tasks send.
 async fn submit(shared: &Arc<Shared>, command: Command) -> Result<CommandReply, CommandError> {
     let silence = || CommandError::new(ErrorCode::RequestTimedOut, "The controller is silent.");
     let controller = shared.controller.get().ok_or_else(silence)?;
@@ -219,7 +219,7 @@ async fn submit(shared: &Arc<Shared>, command: Command) -> Result<CommandReply, 
     }
 }
 
-/// Submits a change of a mirror, and gives the results of its items.
+/// Submits a change to a mirror, and returns the result of each item.
 async fn change(
     shared: &Arc<Shared>,
     mirror: &str,

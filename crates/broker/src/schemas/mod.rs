@@ -1,4 +1,4 @@
-//! The shell of schema validation: it takes the node's questions to a schema registry, and logs the rejections.
+//! The shell of schema validation: it sends the node's lookups to a schema registry, and logs the rejections.
 
 mod registry;
 
@@ -23,7 +23,7 @@ const PREFIX: &str = "confluent.";
 /// `schema.registry.url`, `basic.auth.user.info` and `ssl.*`.
 type Settings = BTreeMap<String, String>;
 
-/// Gives the settings for a registry in the same process, once that has its port.
+/// Returns the settings for a registry in the same process, once that registry has its port.
 pub type EmbeddedRegistry =
     Arc<dyn Fn() -> Pin<Box<dyn Future<Output = Settings> + Send>> + Send + Sync>;
 
@@ -67,7 +67,7 @@ pub(crate) fn start(
 async fn look_up(shared: Arc<Shared>, settings: EmbeddedRegistry) {
     let known = shared.node.known_schemas();
     let mut running: JoinSet<(Lookup, Result<bool, String>)> = JoinSet::new();
-    // A failure makes a new client, which reads renewed stores.
+    // After a failure the client is rebuilt, so that it reads renewed TLS stores.
     let (mut kept, mut is_failing) = (None, false);
     loop {
         while running.len() < LOOKUPS_MAX
@@ -106,7 +106,7 @@ async fn look_up(shared: Arc<Shared>, settings: EmbeddedRegistry) {
     }
 }
 
-/// Logs the rejections that are due. With `u64::MAX` for the time, all are.
+/// Logs the rejections that are due. Pass `u64::MAX` as the time to log all of them.
 pub(crate) fn log_rejections(node: &Node, now_ms: u64) {
     for rejection in node.schema_rejections().take_due(now_ms) {
         let Rejection { topic, unlogged, client, message, .. } = rejection;

@@ -13,13 +13,14 @@ pub(super) const URL: &str = "schema.registry.url";
 /// The time for one request to one server.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The largest answer: a schema, or the subjects that hold one.
+/// The largest response: a schema, or the list of subjects that hold one.
 const ANSWER_BYTES_MAX: usize = 8 << 20;
 
-/// A registry that follows the leader may lag behind a registration. So only a second no, after this pause, counts.
+/// A follower registry may not have a new registration yet. So a negative result counts only if it repeats after this
+/// pause.
 const CONFIRMATION_PAUSE: Duration = Duration::from_millis(250);
 
-/// A GUID has an id in each context that holds its schema. So many of them are tried.
+/// A GUID has an id in each context that holds its schema. At most this many are tried.
 const CONTEXTS_MAX: usize = 100;
 
 #[derive(Clone)]
@@ -58,7 +59,7 @@ impl Registry {
         Ok(false)
     }
 
-    /// Without a context, the id means what it means to a deserializer that names the topic's subject.
+    /// Without a context, the id is resolved as for a deserializer that passes the topic's subject.
     async fn has_id(
         &self,
         id: i64,
@@ -88,7 +89,8 @@ impl Registry {
         Ok(holds(text(&config, "alias")))
     }
 
-    /// Gives null if the registry lacks the object. A 404 of another server must not pass for that.
+    /// Returns null if the registry lacks the object. A 404 without the registry's error code is an error, because it
+    /// comes from some other server.
     async fn get(&self, path: &str) -> Result<Value, String> {
         let mut call = Call::get(path);
         (call.timeout, call.bytes_max) = (TIMEOUT, ANSWER_BYTES_MAX);

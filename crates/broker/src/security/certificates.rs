@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 /// A store with all public authorities has about 250 KiB.
 const STORE_BYTES_MAX: u64 = 16 << 20;
-/// Refused stores get another try after this time, because a certificate may have become valid.
+/// Rejected stores are retried after this time, because a certificate may have become valid.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 /// The broker warns of a certificate with fewer days left.
 const WARNING_DAYS: f64 = 14.0;
@@ -50,7 +50,7 @@ pub fn check_certificates(server: &ServerConfig) -> Result<Vec<String>, String> 
 }
 
 impl Certificates {
-    /// An error is a sentence for the operator.
+    /// Loads the stores of all TLS listeners. An error is a message for the operator.
     pub fn load(server: &ServerConfig) -> Result<Certificates, String> {
         access::check(server)?;
         let in_use = server.listeners_in_use();
@@ -124,7 +124,7 @@ impl Stores {
         Some((self.current.get().expires_s()? as f64 - UnixTime::now().as_secs() as f64) / 86_400.0)
     }
 
-    /// Whether newer stores exist that the broker has refused.
+    /// Whether the broker has rejected newer stores.
     pub fn is_outdated(&self) -> bool {
         self.reading.lock().refused_at.is_some()
     }
@@ -163,7 +163,8 @@ impl Stores {
         }
     }
 
-    /// Checks settings before they enter the metadata. An operator names unchanged settings to have the files read again.
+    /// Checks settings before they enter the metadata. `is_named` checks unchanged settings too, because an operator
+    /// sets them again to reload the files.
     pub(super) fn check(&self, proposed: Layers<'_>, is_named: bool) -> Result<(), TlsError> {
         if is_named || self.differ(&self.reading.lock(), proposed) {
             self.check_next(&load(&self.name, proposed).0?, true)?;
@@ -171,11 +172,12 @@ impl Stores {
         Ok(())
     }
 
-    /// With `is_gradual` the other nodes keep their stores for a while. Files may change on all nodes at once.
+    /// Checks that `next` can replace the current stores. With `is_gradual` it must also work with nodes that still use
+    /// the old ones. Changed files skip that check, because they may change on all nodes at once.
     fn check_next(&self, next: &ListenerTls, is_gradual: bool) -> Result<(), TlsError> {
         let (old, now) = (self.current.get(), UnixTime::now());
         old.check_successor(next, now)?;
-        // Stores that do not work between nodes must not prevent their own repair.
+        // Skip the peer checks if the current stores already fail between nodes, so that they can be replaced.
         if self.joins_nodes && old.check_peer(&old, now).is_ok() {
             next.check_peer(next, now)?;
             if is_gradual {

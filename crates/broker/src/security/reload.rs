@@ -1,5 +1,5 @@
-//! The two occasions for new stores: a file has changed, or an operator alters the broker's configs.
-//! Both read files, so neither runs on a worker.
+//! Reloads TLS stores when a file changes or an operator alters the broker's configs. Both cases read files, so neither
+//! runs on a worker.
 
 use crate::shared::Shared;
 use headwater_metadata::command::{Command, CommandError, CommandReply, ConfigChange, ConfigOp};
@@ -9,7 +9,8 @@ use headwater_types::ErrorCode;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How often the broker compares the content of the files. Times and events miss the swap of a link, as in Kubernetes.
+/// How often the broker compares the files' content. Modification times and file events miss a swapped symlink, as in
+/// Kubernetes.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
 pub(crate) async fn watch(shared: Arc<Shared>) {
@@ -19,9 +20,9 @@ pub(crate) async fn watch(shared: Arc<Shared>) {
     }
 }
 
-/// Brings all listeners up to the metadata and the files.
+/// Updates all listeners from the current metadata and files.
 pub(crate) fn refresh(shared: &Shared) {
-    // Otherwise a thread with older metadata could finish last.
+    // Hold the lock, or a thread with older metadata could finish last.
     let _turn = shared.certificates.refreshing.lock();
     let own = own_overrides(shared);
     shared.certificates.listeners.iter().for_each(|stores| stores.refresh(layers(shared, &own)));
@@ -32,7 +33,8 @@ pub(crate) fn is_concerned(shared: &Shared, command: &Command) -> bool {
     !shared.certificates.listeners.is_empty() && own_changes(shared, command).is_some()
 }
 
-/// Sends an authorized change of configs to the controller if its stores work. They are in use before the reply.
+/// Sends an authorized config change to the controller if its TLS stores are valid. The broker loads them before it
+/// replies.
 pub(crate) fn submit(
     shared: &Arc<Shared>,
     command: Command,
@@ -71,7 +73,7 @@ fn check(shared: &Shared, command: &Command) -> Result<(), String> {
             (ConfigOp::Set, Some(value)) => {
                 proposed.insert(name.as_str().into(), value.as_str().into())
             }
-            // No setting of a store is a list, and the controller refuses these operations for others.
+            // No TLS store setting is a list, and the controller rejects these operations on anything but lists.
             (ConfigOp::Append | ConfigOp::Subtract, _) => None,
             _ => proposed.remove(name.as_str()),
         };
@@ -101,7 +103,7 @@ fn own_overrides(shared: &Shared) -> Overrides {
     shared.node.view().image.configs(&me).map(|own| Overrides::clone(own)).unwrap_or_default()
 }
 
-/// Stores have no default for the whole cluster.
+/// TLS stores have no cluster-wide dynamic default.
 fn layers<'a>(shared: &'a Shared, broker: &'a Overrides) -> Layers<'a> {
     Layers { broker, ..Layers::at_start(shared.node.server()) }
 }

@@ -25,7 +25,7 @@ use tokio_rustls::server::TlsStream;
 const BATCH_BYTES: usize = 128 << 10;
 /// A read takes this much beyond the wanted bytes, for the headers and tags of the TLS records.
 const OVERHEAD_BYTES: usize = 4 << 10;
-/// How long a refused client has to read its alert.
+/// How long a rejected client has to read its TLS alert.
 const LINGER_TIME: Duration = Duration::from_secs(1);
 /// The most that the broker reads and drops meanwhile.
 const LINGER_BYTES_MAX: u64 = 64 << 10;
@@ -97,8 +97,8 @@ impl Session {
         Session { tls, undecrypted: Bytes::new() }
     }
 
-    /// Appends at most `room` bytes to `buffer`. It gives `WouldBlock` only if the session has nothing left either, and
-    /// `Interrupted` if the socket's bytes did not complete a TLS record.
+    /// Appends at most `room` decrypted bytes to `buffer`. Returns `WouldBlock` only if both the socket and the session
+    /// are empty, and `Interrupted` if the socket's bytes did not complete a TLS record.
     pub fn read(
         &mut self,
         stream: &TcpStream,
@@ -124,7 +124,7 @@ impl Session {
         })
     }
 
-    /// `None` if all of `input` gave no byte, and 0 if the peer has closed.
+    /// Returns `None` if all of `input` yielded no plaintext, and 0 if the peer has closed.
     fn decrypt(
         &mut self,
         input: &mut impl Buf,
@@ -156,7 +156,7 @@ impl Session {
         Ok(Some(count))
     }
 
-    /// Encrypts one batch from the front of `parts`, and gives its size. Small parts share a TLS record.
+    /// Encrypts one batch from the front of `parts`, and returns its size. Small parts share a TLS record.
     pub fn encrypt(&mut self, parts: &VecDeque<ReplyPart>) -> io::Result<usize> {
         FROM_FILES.with_borrow_mut(|space| {
             let mut space = space.as_mut_slice();
@@ -195,7 +195,7 @@ impl Session {
         self.tls.write_tls(&mut Socket(stream))
     }
 
-    /// Says goodbye if the socket has room. OpenSSL reports an end without that as an error.
+    /// Sends `close_notify` if the socket has room. OpenSSL reports a close without it as an error.
     pub fn close(&mut self, stream: &TcpStream) {
         if !self.has_unsent() {
             self.tls.send_close_notify();

@@ -6,14 +6,14 @@ use headwater_metadata::image::Image;
 use headwater_types::{BrokerId, PartitionIndex};
 use std::time::{Duration, Instant};
 
-/// How often a cluster is asked whether it is complete.
+/// How often a wait polls the brokers' metadata.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
-/// A test that has waited so long for its cluster fails.
+/// A test fails after waiting this long for its cluster.
 const WAIT_MAX: Duration = Duration::from_secs(300);
 
-/// A cluster whose brokers a test controls, each like a [`TestBroker`] of its own. Dropped, it is gone with
-/// all its data.
+/// A cluster whose brokers a test controls, each as a [`TestBroker`]. Dropping it stops the brokers and deletes their
+/// data.
 ///
 /// ```
 /// use headwater_broker::testing::TestCluster;
@@ -30,14 +30,14 @@ const WAIT_MAX: Duration = Duration::from_secs(300);
 #[derive(Debug)]
 pub struct TestCluster {
     brokers: Vec<TestBroker>,
-    /// Held, so that nobody else gets the ports while their broker is down.
+    /// The controller ports, reserved so that no other socket gets one while its broker is down.
     controllers: Vec<Port>,
     /// The settings of all brokers.
     settings: Vec<(String, String)>,
 }
 
 impl TestCluster {
-    /// Starts a cluster of so many brokers.
+    /// Starts a cluster with the given number of brokers.
     ///
     /// # Panics
     /// A broker cannot be started.
@@ -46,7 +46,7 @@ impl TestCluster {
         Self::start_with(brokers, [])
     }
 
-    /// The same, with settings of your own for each broker, by Kafka's names.
+    /// Like `start`, with your own settings for every broker, under Kafka's config names.
     ///
     /// # Panics
     /// A broker cannot be started.
@@ -79,7 +79,7 @@ impl TestCluster {
         cluster
     }
 
-    /// Starts another node that is only a broker, and gives its `node.id`.
+    /// Starts another broker-only node, and returns its `node.id`.
     ///
     /// # Panics
     /// It cannot be started.
@@ -88,8 +88,8 @@ impl TestCluster {
         self.add("broker", None)
     }
 
-    /// Starts another node that is broker and controller, and gives its `node.id`. It observes the quorum until it is
-    /// added to the voters, or joins them by itself if the cluster has `controller.quorum.auto.join.enable=true`.
+    /// Starts another node that is both broker and controller, and returns its `node.id`. It observes the quorum until
+    /// it is added to the voters, or joins them by itself if the cluster has `controller.quorum.auto.join.enable=true`.
     ///
     /// # Panics
     /// It cannot be started.
@@ -119,7 +119,7 @@ impl TestCluster {
         self.brokers.len()
     }
 
-    /// What `bootstrap.servers` of a client is to be: all brokers.
+    /// The `bootstrap.servers` value for clients. It lists all brokers.
     pub fn bootstrap(&self) -> String {
         self.brokers.iter().map(TestBroker::bootstrap).collect::<Vec<_>>().join(",")
     }
@@ -138,7 +138,7 @@ impl TestCluster {
         }
     }
 
-    /// Starts all brokers that are down, side by side, and waits until they are active.
+    /// Starts all stopped brokers in parallel, and waits until they are active.
     ///
     /// # Panics
     /// A broker cannot be started.
@@ -152,12 +152,12 @@ impl TestCluster {
         self.wait_until_active();
     }
 
-    /// Puts the clocks of all brokers forward: see [`TestBroker::advance`]. Sessions at the controller do not age.
+    /// Advances the clocks of all brokers: see [`TestBroker::advance`]. Broker sessions at the controller do not age.
     pub fn advance(&self, by: Duration) {
         self.brokers.iter().for_each(|broker| broker.advance(by));
     }
 
-    /// Waits until the brokers that run know each other as active, and all that are down or paused as fenced.
+    /// Waits until the running brokers see each other as active, and all stopped or paused ones as fenced.
     ///
     /// # Panics
     /// That has not happened after five minutes.
@@ -174,7 +174,7 @@ impl TestCluster {
         });
     }
 
-    /// Also waits until all replicas on the active brokers are in sync.
+    /// Like `wait_until_active`, and also waits until all replicas on the active brokers are in sync.
     ///
     /// # Panics
     /// That has not happened after five minutes.
@@ -197,7 +197,7 @@ impl TestCluster {
         usize::try_from(leader.0).ok()
     }
 
-    /// Waits until the brokers that run have the same metadata, and it is as wanted.
+    /// Waits until the running brokers have the same metadata, and it satisfies `is_reached`.
     #[track_caller]
     fn wait_until(&self, goal: &str, is_reached: impl Fn(&Image) -> bool) {
         let began = Instant::now();

@@ -1,7 +1,7 @@
-//! The machine's disk, with the faults that a test wants.
+//! The real disk, with faults that a test injects.
 //!
-//! Nothing is really synced, which takes most of the time of a small test: a file that was written
-//! outlives the process, and no test ends by a power cut.
+//! Syncs are skipped, because they would take most of a small test's time. A written file outlives the process anyway,
+//! and no test ends in a power failure.
 
 use headwater_log::{
     Disk, DiskError, DiskFile, DiskTask, FolderEntry, LockError, LockGuard, OpenMode, QueueFull,
@@ -13,17 +13,16 @@ use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
-/// How a broker's disk is doing.
+/// The simulated state of a broker's disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DiskState {
-    /// As it should.
+    /// The disk works normally.
     #[default]
     Working,
-    /// There is no room: files do not grow, and none are created. All else goes on, and once there
-    /// is room again the broker takes records again.
+    /// The disk is full: files cannot grow or be created. Everything else works, and the broker accepts records again
+    /// once there is space.
     Full,
-    /// Nothing can be written or synced, reading goes on. The broker takes the folder out of service
-    /// until it is started again.
+    /// Writes and syncs fail, but reads work. The broker takes the log directory offline until its next start.
     Broken,
 }
 
@@ -38,7 +37,7 @@ pub(super) struct DiskFaults {
 #[derive(Clone, Copy, Debug, Default)]
 struct State {
     told: DiskState,
-    /// No sync ends.
+    /// Whether every sync blocks.
     hangs: bool,
     /// The process counts as killed: nothing that it still does reaches the disk.
     is_cut_off: bool,
@@ -60,7 +59,7 @@ impl DiskFaults {
         self.changed.notify_all();
     }
 
-    /// Whether something may be changed; `grows` is asked whether that takes room.
+    /// Fails a write operation if a fault applies. `grows` returns whether the operation needs more space.
     fn allow(
         &self,
         operation: &'static str,
@@ -77,13 +76,13 @@ impl DiskFaults {
         Err(DiskError::new(operation, path, cause))
     }
 
-    /// Whether a task that is no matter of open files may run.
+    /// Applies the faults to a task that works on paths rather than open files.
     fn allow_task(&self, task: &DiskTask) -> Result<(), DiskError> {
         let (operation, path) = match task {
             DiskTask::SyncFolder(path) | DiskTask::SyncFileSystem(path) => ("sync", path),
             DiskTask::Rename { from, .. } => ("rename", from),
             DiskTask::Unlink(path) | DiskTask::RemoveFolder(path) => ("remove", path),
-            // These do what they do by way of their files.
+            // These tasks work through their files, which apply the faults themselves.
             DiskTask::Sync { .. }
             | DiskTask::Reserve { .. }
             | DiskTask::SetLength { .. }
@@ -94,7 +93,7 @@ impl DiskFaults {
     }
 }
 
-/// A disk whose changes a test can have fail.
+/// A disk whose writes a test can make fail.
 #[derive(Debug)]
 pub(super) struct FaultyDisk {
     pub inner: Arc<dyn Disk>,
@@ -117,7 +116,7 @@ impl Disk for FaultyDisk {
     }
 
     fn open_shared(&self, path: &Path) -> Result<Arc<dyn DiskFile>, DiskError> {
-        // They are only read from.
+        // Shared files are read-only, so no fault applies.
         self.inner.open_shared(path)
     }
 
@@ -147,7 +146,7 @@ impl Disk for FaultyDisk {
     fn submit(&self, token: u64, task: DiskTask) -> Result<(), QueueFull> {
         let task = match self.faults.allow_task(&task) {
             Ok(()) => without_folders(task),
-            // The end of a task is told by the disk beneath: it gets one that fails the same way.
+            // Only the inner disk reports completions, so give it a task that fails with the same error.
             Err(error) => DiskTask::Sync { files: vec![Arc::new(Failing(error))], folders: vec![] },
         };
         self.inner.submit(token, task)
@@ -166,7 +165,7 @@ impl Disk for FaultyDisk {
     }
 }
 
-/// What is to be synced without the folders, whose syncs the disk beneath would carry out.
+/// Removes the directory syncs from a task, because the inner disk would really perform them.
 fn without_folders(task: DiskTask) -> DiskTask {
     match task {
         DiskTask::Sync { files, .. } => DiskTask::Sync { files, folders: vec![] },
@@ -230,7 +229,7 @@ impl DiskFile for FaultyFile {
     }
 }
 
-/// A file of which nothing is known but that it cannot be synced.
+/// A stub file whose operations all fail with the given error.
 #[derive(Debug)]
 struct Failing(DiskError);
 

@@ -1,21 +1,21 @@
-//! Proof that a broker has left its files as it should.
+//! Verifies the files that a stopped broker has left.
 
 use super::must;
 use headwater_log::check::check_whole_folder;
 use headwater_log::{DiskOptions, RealDisk};
 use std::path::Path;
 
-/// Checks every file of a log folder, as `headwater log verify --deep` does. A clean stop must leave
-/// nothing to find.
+/// Checks every file of a log directory, as `headwater log verify --deep` does. After a clean shutdown the check must
+/// find no problem.
 ///
 /// # Panics
-/// Something was found, or a file cannot be read.
+/// The check found a problem, or a file cannot be read.
 #[track_caller]
 pub fn demand_sound_files(folder: &Path) {
     let options = DiskOptions { threads: 1, queued_max: 1, ..DiskOptions::default() };
     let disk = must("check its files", RealDisk::start(options));
     let mut findings = must("check its files", check_whole_folder(&disk, folder));
-    // A test may hold an unclean election. The broker keeps the cut records on purpose.
+    // A test may run an unclean election. The broker keeps the truncated records on purpose.
     findings.retain(|finding| !finding.file.to_string_lossy().ends_with("-cut"));
     let text: Vec<String> = findings.iter().map(ToString::to_string).collect();
     assert!(

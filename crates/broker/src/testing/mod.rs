@@ -17,10 +17,10 @@
 //! broker.restart();
 //! ```
 //!
-//! Each broker has a free port on loopback, one worker thread and a temporary folder that goes with
-//! it; any number of them live in one process. No method is async and none needs a runtime: a broker
-//! has threads of its own, so that the few milliseconds which starting and stopping take may be
-//! spent on a runtime's thread, too. What cannot work panics, as an assertion of the test would.
+//! Each broker has a free port on loopback, one worker thread and a temporary directory that is deleted with it. One
+//! process can run any number of them. No method is async or needs a runtime. A broker has its own threads, so starting
+//! and stopping, which block for a few milliseconds, also work on a runtime's thread. A method that fails panics, like
+//! a test assertion.
 
 mod cluster;
 mod disk;
@@ -54,13 +54,14 @@ use wait::wait_for;
 
 static OPEN_STORE: OnceLock<OpenStore> = OnceLock::new();
 
-/// Has the test brokers of this process open their stores with this function, except for `file:`. The first call counts.
+/// Sets the function with which this process's test brokers open tiered storage, except for `file:` URLs. Only the
+/// first call has an effect.
 #[doc(hidden)]
 pub fn open_stores_with(open: OpenStore) {
     OPEN_STORE.get_or_init(|| open);
 }
 
-/// A broker that a test controls. Dropped, it is gone with all its data.
+/// A broker that a test controls. Dropping it stops the broker and deletes its data.
 #[derive(Debug)]
 pub struct TestBroker {
     settings: Vec<(String, String)>,
@@ -84,7 +85,7 @@ impl TestBroker {
         Self::start_with([])
     }
 
-    /// Starts a broker with settings of your own, by Kafka's names.
+    /// Starts a broker with your own settings, under Kafka's config names.
     ///
     /// ```
     /// use headwater_broker::testing::TestBroker;
@@ -102,7 +103,7 @@ impl TestBroker {
         broker
     }
 
-    /// A broker that is down. `controller` is the listener of its controller, if it is to have one.
+    /// Creates a broker without starting it. `controller` is its controller listener, if any.
     #[track_caller]
     fn new<'s>(
         settings: impl IntoIterator<Item = (&'s str, &'s str)>,
@@ -126,8 +127,7 @@ impl TestBroker {
         }
     }
 
-    /// What `bootstrap.servers` of a client is to be. It stays the same when the broker is started
-    /// again.
+    /// The `bootstrap.servers` value for clients. It stays the same across restarts.
     pub fn bootstrap(&self) -> &str {
         &self.bootstrap
     }
@@ -142,17 +142,16 @@ impl TestBroker {
         self.folder.path()
     }
 
-    /// What time it is for the broker.
+    /// The current time on the broker's clock.
     pub fn now(&self) -> SystemTime {
         SystemTime::now() + self.interference.ahead()
     }
 
-    /// Puts the broker's clocks forward. When this returns, what has become due is done: records are
-    /// deleted for their age, members that were silent for that long have lost their session,
-    /// offsets have expired, requests have timed out. Beside that the clocks go as always, so that a
-    /// test which does not advance them sees nothing of the kind.
+    /// Advances the broker's clocks. When this returns, all work that became due is done: retention has deleted old
+    /// records, silent members have lost their sessions, offsets have expired and requests have timed out. Otherwise
+    /// the clocks run normally, so a test that does not advance them is unaffected.
     ///
-    /// Connections are not closed for having been idle.
+    /// Advancing the clocks does not close idle connections.
     pub fn advance(&self, by: Duration) {
         self.interference.advance(by);
         if let Some(running) = &self.running {
@@ -160,42 +159,42 @@ impl TestBroker {
         }
     }
 
-    /// Has the disk fail, be full, or work again.
+    /// Makes the disk fail, run out of space or work again.
     pub fn set_disk(&self, state: DiskState) {
         self.disk.set(state);
     }
 
-    /// Has each sync hang until the next [`TestBroker::set_disk`]. In a cluster the other brokers take over after some
-    /// seconds. A clean stop hangs too.
+    /// Makes every sync hang until the next [`TestBroker::set_disk`]. In a cluster the other brokers take over after a
+    /// few seconds. A clean shutdown hangs too.
     pub fn hang_disk(&self) {
         self.disk.hang();
     }
 
-    /// Refuses that many requests of an API with an error code, after what was asked for before.
-    /// Nothing of them is carried out.
+    /// Rejects the next `requests` requests of an API with `code`, after any rejections that are already queued. A
+    /// rejected request has no effect.
     pub fn refuse(&self, api: Api, code: ErrorCode, requests: usize) {
         self.interference.refuse(api, code, requests);
     }
 
-    /// Cuts all connections. Clients may connect again.
+    /// Drops all connections. Clients may reconnect.
     pub fn cut_connections(&self) {
         self.interference.cut();
         self.look_again();
     }
 
-    /// From now on a request waits that long before it is handled, with those that came with it;
-    /// [`Duration::ZERO`] ends that.
+    /// Delays the handling of requests by `delay`. Requests that arrive together share one delay. [`Duration::ZERO`]
+    /// turns this off.
     pub fn delay_requests(&self, delay: Duration) {
         self.interference.set_delay(delay);
     }
 
-    /// Has the broker hang: connections stay open, and nothing is read from them nor sent on them.
-    /// In a cluster it sends no heartbeats and copies no records, but its controller goes on voting.
+    /// Makes the broker hang: connections stay open, but it neither reads nor writes them. In a cluster it sends no
+    /// heartbeats and replicates no records, but its controller keeps voting.
     pub fn pause(&self) {
         self.interference.pause(true);
     }
 
-    /// Goes on after [`TestBroker::pause`].
+    /// Resumes the broker after [`TestBroker::pause`].
     pub fn resume(&self) {
         self.interference.pause(false);
         self.look_again();
@@ -205,7 +204,7 @@ impl TestBroker {
     /// connections until [`TestBroker::restart`].
     ///
     /// # Panics
-    /// It could not be stopped cleanly, or its files are not sound.
+    /// The broker could not be stopped cleanly, or its files fail the check.
     #[track_caller]
     pub fn stop(&mut self) {
         if let Some(running) = self.running.take() {
@@ -214,22 +213,22 @@ impl TestBroker {
         }
     }
 
-    /// Ends the broker as `kill -9` would: no answer leaves it and nothing is written any more.
+    /// Stops the broker as `kill -9` would: it sends no more responses and writes nothing more.
     pub fn kill(&mut self) {
         let Some(running) = self.running.take() else { return };
         self.interference.kill(true);
         self.cut_connections();
         self.disk.cut_off(true);
-        // It finds that it can write nothing, which is the point.
+        // The shutdown cannot write to disk, so its error is expected.
         let _ = wait_for(running.shutdown());
         self.disk.cut_off(false);
         self.interference.kill(false);
     }
 
-    /// Kills the broker and empties its folder, as if its disk had been replaced.
+    /// Kills the broker and empties its log directory, as if its disk had been replaced.
     ///
     /// # Panics
-    /// There is no new folder.
+    /// The directory cannot be recreated.
     #[track_caller]
     pub fn lose_disk(&mut self) {
         self.kill();
@@ -243,9 +242,9 @@ impl TestBroker {
         self.settings.push((name.to_owned(), value.to_owned()));
     }
 
-    /// Starts the broker again on its folder and port, after a clean stop if it runs. The clocks stay
-    /// where they are, and so do the faults. In a cluster this waits for a majority of the brokers:
-    /// [`TestCluster::start_stopped`] starts several at once.
+    /// Restarts the broker on the same directory and port, after a clean shutdown if it is running. Advanced clocks and
+    /// injected faults are kept. In a cluster this waits for a majority of the brokers: [`TestCluster::start_stopped`]
+    /// starts several at once.
     ///
     /// # Panics
     /// It cannot be stopped or started.
@@ -292,12 +291,12 @@ impl TestBroker {
 
 impl Drop for TestBroker {
     fn drop(&mut self) {
-        // Nobody will read what a clean stop would write.
+        // Skip the clean shutdown, because the data is about to be deleted.
         self.kill();
     }
 }
 
-/// A test cannot go on without that.
+/// Unwraps a result that the test cannot continue without.
 #[track_caller]
 #[expect(clippy::panic, reason = "it is part of a test")]
 fn must<T, E: Display>(what: &str, outcome: Result<T, E>) -> T {

@@ -1,4 +1,4 @@
-//! A port that stays a broker's own while the broker is down.
+//! A port that stays reserved for a broker while the broker is down.
 
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io;
@@ -6,12 +6,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 /// A free port on loopback, held until it is dropped.
 ///
-/// A socket that is bound and does not listen keeps the system from giving the port to anybody who
-/// asks for a free one, and lets the broker, which binds it by name, listen there.
+/// A socket that is bound but not listening keeps the system from handing the port out as a free one. The broker can
+/// still listen there, because it binds the port by number.
 #[derive(Debug)]
 pub(crate) struct Port {
     pub number: u16,
-    /// Elsewhere than on Linux it would keep the broker out as well.
+    /// Linux only: on other systems this socket would block the broker too.
     #[cfg(target_os = "linux")]
     _held: Socket,
 }

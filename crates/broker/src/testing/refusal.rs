@@ -1,4 +1,4 @@
-//! Answers that refuse a request with a code of the test's choice, in the shape of its API.
+//! Builds each API's error response with a code that the test chooses.
 
 use bytes::Bytes;
 use headwater_node::Reply;
@@ -23,7 +23,7 @@ use headwater_protocol::wire::{Reader, Writer};
 use headwater_protocol::{ApiKey, Refuse};
 use headwater_types::ErrorCode;
 
-/// The APIs that [`TestBroker::refuse`](super::TestBroker::refuse) can refuse.
+/// The APIs whose requests [`TestBroker::refuse`](super::TestBroker::refuse) can reject.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[expect(missing_docs, reason = "they are Kafka's names")]
@@ -47,7 +47,7 @@ pub enum Api {
 }
 
 impl Api {
-    /// The API of a request, if it can be refused.
+    /// The API of a request, if a test can reject it.
     pub(crate) fn of(frame: &Bytes) -> Option<Self> {
         let header = RequestHeader::decode(&mut Reader::new(frame.clone())).ok()?;
         Some(match ApiKey::from_code(header.api_key)? {
@@ -72,17 +72,17 @@ impl Api {
     }
 }
 
-/// A request was refused.
+/// An injected error response.
 pub(crate) struct Refused {
     pub reply: Reply,
-    /// Whether the client was told the code; else it asks anew, and is told then.
+    /// Whether the response carries the test's error code. If not, the client retries and gets the code then.
     pub counts: bool,
 }
 
-/// Refuses a request; `None` where it wants no answer, or is none.
+/// Builds the error response for a request. Returns `None` if the request expects no response or cannot be decoded.
 pub(crate) fn refuse(api: Api, frame: Bytes, code: ErrorCode) -> Option<Refused> {
     match api {
-        // A producer that wants no acknowledgement gets no refusal either.
+        // A produce with acks=0 gets no error response either.
         Api::Produce => answer(frame, |request: ProduceRequest| {
             (request.acks != 0).then(|| (request.refused(code, None), true))
         }),
@@ -109,7 +109,7 @@ pub(crate) fn refuse(api: Api, frame: Bytes, code: ErrorCode) -> Option<Refused>
     }
 }
 
-/// Answers a request with a response that has the code in it.
+/// Builds a response with the given error code.
 fn told<R: Refuse>(frame: Bytes, code: ErrorCode) -> Option<Refused> {
     answer(frame, |request: R| Some((request.refused(code, None), true)))
 }
@@ -127,8 +127,8 @@ fn answer<R: Refuse>(
     Some(Refused { reply: Reply::in_memory(writer.finish_frame().ok()?), counts })
 }
 
-/// Within a session a request names only what has changed, which may be nothing. So the session is
-/// forgotten first, and the client then names everything.
+/// An incremental fetch names only changed partitions, which may be none. So respond with FETCH_SESSION_ID_NOT_FOUND
+/// first, which makes the client send a full fetch.
 fn fetch(request: &FetchRequest, code: ErrorCode) -> (FetchResponse, bool) {
     if request.session_epoch > 0 {
         let error_code = ErrorCode::FetchSessionIdNotFound.code();

@@ -10,7 +10,7 @@ use std::time::SystemTime;
 const NODE: &str = "broker";
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 
-/// Closes a [`TestBroker`](super::TestBroker) or a [`TestCluster`](super::TestCluster) with TLS, SASL/PLAIN or both.
+/// Secures a [`TestBroker`](super::TestBroker) or a [`TestCluster`](super::TestCluster) with TLS, SASL/PLAIN or both.
 ///
 /// ```
 /// use headwater_broker::testing::{TestBroker, TestSecurity};
@@ -39,10 +39,10 @@ impl TestSecurity {
         Self::default()
     }
 
-    /// Adds TLS, with a new authority.
+    /// Adds TLS, with a new certificate authority.
     ///
     /// # Panics
-    /// The system gives no random bytes.
+    /// The operating system's random number source fails.
     pub fn tls(mut self) -> Self {
         let authority =
             must("make an authority", Authority::new("Headwater test CA", SystemTime::now()));
@@ -59,7 +59,7 @@ impl TestSecurity {
     /// Adds TLS, and demands a certificate from each client.
     ///
     /// # Panics
-    /// The system gives no random bytes.
+    /// The operating system's random number source fails.
     pub fn mutual_tls(mut self) -> Self {
         self.is_mutual = true;
         self.set("listener.name.plaintext.ssl.client.auth", "required");

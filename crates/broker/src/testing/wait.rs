@@ -1,4 +1,4 @@
-//! Waits for a future on any thread, also on one of a runtime.
+//! Blocks on a future from any thread, including a runtime's.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -14,11 +14,10 @@ impl Wake for Unpark {
     }
 }
 
-/// Blocks the thread until the future has ended. What the future waits for must happen elsewhere: a
-/// broker has threads of its own.
+/// Blocks the thread until the future completes. The awaited work must run on other threads, as a broker's does.
 pub(super) fn wait_for<F: Future>(future: F) -> F::Output {
-    // A task that has used up tokio's budget gets a new one only when it returns to its runtime. Until
-    // then tokio's channels would say for ever that there is nothing.
+    // A task that has used up tokio's cooperative budget gets a new one only when it returns to its runtime. Without
+    // `unconstrained`, tokio's channels would then stay pending forever.
     let mut future = pin!(unconstrained(future));
     let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
     let mut context = Context::from_waker(&waker);

@@ -1,4 +1,5 @@
-//! The actions of the API Tier. The node has checked the permissions. All but the status call the store, and block.
+//! The actions of the Tier API. The node has already checked the permissions. All actions except status call the store,
+//! and block.
 
 use super::{Tier, stopping};
 use crate::shared::Shared;
@@ -143,7 +144,8 @@ fn list(shared: &Shared, tier: &Tier, request: &TierRequest) -> Answered {
     Ok(TierResponse { store_cluster_id, topics, ..success(tier) })
 }
 
-/// Empty if the store names none. A take-over repairs a damaged `cluster.json`.
+/// The id of the cluster that owns the store. Empty if there is none, or if `cluster.json` is damaged, which a
+/// take-over repairs.
 fn readable_owner(store: &dyn Store) -> Result<String, Error> {
     match owner(store) {
         Err(error) if error.kind == ErrorKind::Damaged => Ok(String::new()),
@@ -200,7 +202,7 @@ fn verify(shared: &Shared, tier: &Tier, name: &str, request: &TierRequest) -> An
     Ok(response)
 }
 
-/// Gives the bytes that were checked. A segment that retention has deleted meanwhile has none.
+/// Returns the number of bytes checked, or 0 if retention has deleted the segment meanwhile.
 fn check_segment(
     tier: &Tier,
     store: &dyn Store,
@@ -288,7 +290,7 @@ fn restore(shared: &Arc<Shared>, tier: &Tier, name: &str, request: &TierRequest)
     Ok(success(tier))
 }
 
-/// The controller checks it too, but only after the old cluster was fenced.
+/// Checks the replication factor early. The controller checks it too, but by then the old cluster is already fenced.
 fn check_replication_factor(image: &Image, factor: i16) -> Result<(), CommandError> {
     let brokers = image.brokers().count();
     if factor == -1 || usize::try_from(factor).is_ok_and(|it| (1..=brokers).contains(&it)) {
@@ -317,7 +319,7 @@ fn restored_configs(
     }
     let mut kept: Vec<_> =
         stored.iter().filter(|(name, _)| !name.ends_with(".throttled.replicas")).collect();
-    // The rules compare other configs with these.
+    // Add the `retention.*` configs first, because the rules validate other configs against them.
     kept.sort_by_key(|(name, _)| !name.starts_with("retention."));
     for (name, value) in kept {
         let mut tried = configs.clone();
@@ -387,7 +389,7 @@ mod tests {
             restored("delete", "leader.replication.throttled.replicas=0:1 unknown=1"),
             "remote.storage.enable=true retention.bytes=-1 retention.ms=-1"
         );
-        // The local limit is above the default of the total one.
+        // `local.retention.ms` is above the default of `retention.ms`.
         assert_eq!(
             restored("delete", "local.retention.ms=700000000 retention.ms=800000000"),
             "local.retention.ms=700000000 remote.storage.enable=true retention.bytes=-1 \

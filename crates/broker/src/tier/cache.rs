@@ -1,26 +1,27 @@
 //! Decides which objects of the remote tier are in memory, and which are downloaded next. It has no threads and no clock.
 //!
-//! A download goes on when its fetch has ended, and its result is kept until the first read. So each reader makes
+//! A download continues after its fetch has ended, and its result is kept until the first read. So every reader makes
 //! progress, however slow the store and however small the cache.
 
 use headwater_tier::internal::Error;
 use headwater_types::{Ticket, WorkerId};
 use std::collections::{BTreeMap, VecDeque};
 
-/// How long an object that a reader has asked for waits for that reader. Read-ahead evicts objects that were idle as long.
+/// How long a requested object is protected from eviction until its first read. Read-ahead evicts objects that were
+/// idle for this long.
 const FIRST_READ_MS: u64 = 5_000;
-/// How long a chunk that was read in part waits for the reader's next fetch.
+/// How long a partly read chunk is protected from eviction, for the reader's next fetch.
 const NEXT_READ_MS: u64 = 500;
-/// How long a failure is the answer, so that all waiting readers see it.
+/// How long a failure stays cached, so that all waiting readers see it.
 const FAILURE_MS: u64 = 1_000;
 
 #[derive(Clone, Copy)]
 pub(super) struct Limits {
-    /// Of the objects in memory and the running downloads together.
+    /// The limit for the cached objects and the running downloads together.
     pub bytes: usize,
-    /// Requests that run at once.
+    /// The maximum number of concurrent requests to the store.
     pub downloads: usize,
-    /// Downloads that wait.
+    /// The maximum number of queued downloads.
     pub queued: usize,
 }
 
@@ -29,7 +30,7 @@ pub(super) struct Download<K, J> {
     pub key: K,
     pub job: J,
     pub bytes: usize,
-    /// An index never waits for room, because a reader needs it to use the chunk that is kept for it.
+    /// An index never waits for cache space, because a reader needs it to use the chunk that is kept for that reader.
     pub is_index: bool,
 }
 
@@ -49,7 +50,7 @@ pub(super) struct Cache<K, J, V> {
     /// The queued and the running downloads.
     pending: BTreeMap<K, Pending>,
     queue: VecDeque<Download<K, J>>,
-    /// Each with its time.
+    /// Recent failures, each with its time.
     failures: BTreeMap<K, (Error, u64)>,
     /// The requests that found the queue full.
     turned_away: Tickets,
@@ -58,10 +59,11 @@ pub(super) struct Cache<K, J, V> {
     uses: u64,
 }
 
-/// Whether the object has unread records, and the number of its last use.
+/// The eviction rank: whether the object has unread records, and the sequence number of its last use.
 type Rank = (bool, u64);
 
-/// A request replaces the earlier one in its place, so a download that hangs does not collect tickets.
+/// Waiting requests, by worker and slot. A request replaces the earlier one in its slot, so a hung download does not
+/// accumulate tickets.
 type Tickets = BTreeMap<(WorkerId, u32), Ticket>;
 
 struct Ready<V> {
@@ -77,7 +79,7 @@ struct Pending {
     /// Zero until the download runs.
     bytes: usize,
     is_demanded: bool,
-    /// Whether it is the last object of its request.
+    /// Whether this is the last object of its request to the store.
     ends_request: bool,
     tickets: Tickets,
 }
@@ -120,11 +122,11 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
         self.order.insert(ready.rank, key.clone());
     }
 
-    /// A reader needs an object for which [`Cache::get`] has nothing. Its ticket is returned when it should ask again.
+    /// Requests an object that [`Cache::get`] did not find. `finish` returns the ticket when the reader should retry.
     pub fn demand(&mut self, download: Download<K, J>, ticket: Option<Ticket>) {
         let is_new = !self.pending.contains_key(&download.key);
         let waiting = ticket.map(|ticket| ((ticket.worker, ticket.place), ticket));
-        // Further indexes may pass a queue that is full of chunks.
+        // Indexes get extra room, so they can enter a queue that is full of chunks.
         let queued_max = self.limits.queued.saturating_mul(1 + usize::from(download.is_index));
         if is_new && self.queue.len() >= queued_max {
             return self.turned_away.extend(waiting);
@@ -151,17 +153,17 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
         Some(download)
     }
 
-    /// Starts one request for adjacent objects that nobody needs yet, unless it would take the thread or the room of
-    /// another. It gives those that the request reads, and [`Cache::finish`] must follow for each, in order.
+    /// Starts one read-ahead request for adjacent objects, unless it would take a thread or cache space that other
+    /// readers need. Returns the objects that the request reads. [`Cache::finish`] must follow for each, in order.
     ///
-    /// Objects that are far ahead leave half of the threads and the room to other readers.
+    /// Far read-ahead leaves half of the threads and of the cache to other readers.
     pub fn start_ahead(
         &mut self,
         mut objects: Vec<Download<K, J>>,
         is_far: bool,
         now_ms: u64,
     ) -> Vec<Download<K, J>> {
-        // Only the read-ahead of a reader that has left grows old.
+        // Refresh these objects, so that only the read-ahead of a departed reader ages out.
         for one in &objects {
             if let Some(ready) = self.ready.get_mut(&one.key) {
                 ready.used_ms = now_ms;
@@ -198,7 +200,7 @@ impl<K: Clone + Ord, J, V: Clone> Cache<K, J, V> {
         started
     }
 
-    /// Takes the value of a download with its size in memory. Returns the requests to wake.
+    /// Records a download's result, with its size in memory. Returns the requests to wake.
     pub fn finish(
         &mut self,
         key: K,
@@ -274,7 +276,7 @@ mod tests {
 
     type Letters = Cache<char, (), ()>;
 
-    /// It has room for two chunks.
+    /// A cache with room for two chunks.
     fn cache() -> Letters {
         Cache::new(Limits { bytes: 20, downloads: 2, queued: 2 })
     }

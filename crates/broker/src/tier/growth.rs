@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 /// The time between two samples, unless the task interval is shorter.
 const SAMPLE_EVERY_MS: u64 = 10_000;
-/// The samples that an estimate rests on: five minutes by default.
+/// The number of samples in an estimate: five minutes' worth by default.
 const SAMPLES_MAX: usize = 31;
 
 #[derive(Default)]

@@ -55,8 +55,8 @@ impl LocalLog for NodeLog<'_> {
     }
 }
 
-/// Runs an upload on a thread that yields the CPU to producers. The calls of its log stay on this thread, because they
-/// take the partition's lock.
+/// Runs an upload on a low-priority thread, so that producers get the CPU first. Calls to `log` stay on this thread,
+/// because they take the partition's lock.
 pub(super) fn with_low_priority<T: Send>(
     log: &dyn LocalLog,
     work: impl FnOnce(&dyn LocalLog) -> Result<T, Error> + Send,
@@ -85,7 +85,7 @@ fn lower_priority() {
 
 type Call = Box<dyn FnOnce(&dyn LocalLog) + Send>;
 
-/// Has another thread make the calls of a log.
+/// Forwards calls on a log to another thread.
 struct Relay(Sender<Call>);
 
 impl Relay {

@@ -21,7 +21,7 @@ pub(super) struct Counters {
 }
 
 impl Tier {
-    /// Counts a failure of one of the [`OPERATIONS`], and has the store checked if that may be the cause.
+    /// Counts a failure of one of the [`OPERATIONS`], and schedules a health check if the store may be the cause.
     pub(super) fn count_error(&self, operation: &'static str, error: &Error) {
         let kind = match error.kind {
             ErrorKind::Unavailable | ErrorKind::Conflict => "unavailable",

@@ -1,9 +1,9 @@
 //! The shell of tiered storage: the threads that call the store.
 //!
-//! One thread keeps the time and hands out work. It never calls the store. All other threads start on demand.
+//! One timer thread schedules the work, and never calls the store. All other threads start on demand.
 //!
-//! A store may hang. So a thread holds no part of the node while it calls the store, except for a request of the API
-//! Tier, and the broker's stop does not wait for it.
+//! A store may hang. So a thread holds no reference to the node while it calls the store, except for a Tier API
+//! request, and the broker's shutdown does not wait for the call.
 
 mod admin;
 mod cache;
@@ -45,14 +45,14 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, Once, OnceLock, Weak};
 use std::time::Duration;
 
-/// The bounds of the time between two looks at the work that is due.
+/// The bounds of the interval between two checks for due work.
 const TICK_MS_MIN: u64 = 5;
 const TICK_MS_MAX: u64 = 500;
 /// A thread that waits for a rate limit notices a new rate or a stop after this time.
 const PAUSE_MS_MAX: u64 = 100;
 /// How long the controller may take for a command.
 const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// Requests that run at once, and that may wait. Those for the status are counted apart.
+/// The limits for running and queued Tier requests. Status requests are counted separately.
 const REQUESTS_RUNNING_MAX: usize = 4;
 const REQUESTS_WAITING_MAX: usize = 256;
 
@@ -61,15 +61,15 @@ type Outcome = Result<CommandReply, CommandError>;
 /// One broker's tiered storage.
 pub(crate) struct Tier {
     me: Weak<Self>,
-    /// It is locked for reading during each use, so that the stop can wait for those.
+    /// Each use holds the read lock, so that shutdown can wait for all uses.
     shared: RwLock<Weak<Shared>>,
     clock: Clock,
-    /// Those of the last tick.
+    /// The broker's settings as of the last tick.
     settings: Mutex<Arc<BrokerConfig>>,
     /// Set when the broker has joined its cluster.
     cluster_id: OnceLock<String>,
     is_stopped: AtomicBool,
-    /// Whether the next tick is to come at once.
+    /// Whether the next tick should run at once.
     has_news: Mutex<bool>,
     news: Condvar,
     ticking: Once,
@@ -118,7 +118,7 @@ impl Tier {
         })
     }
 
-    /// The broker has joined its cluster.
+    /// Starts tiered storage once the broker has joined its cluster.
     pub fn start(&self, shared: &Shared, cluster_id: &str) {
         self.cluster_id.get_or_init(|| cluster_id.to_owned());
         if self.store().is_ok() || needs_store(&shared.node.view().image) {
@@ -142,7 +142,7 @@ impl Tier {
         wait_for_controller(&submit(shared, change))
     }
 
-    /// The same, but it holds no part of the node while it waits. A failure is logged.
+    /// Like `change`, but holds no reference to the node while it waits. Logs a failure.
     fn record(&self, change: TierChange) -> bool {
         let Some(answer) = self.with_node(|shared| submit(shared, change)) else { return false };
         let outcome = wait_for_controller(&answer);
@@ -154,7 +154,7 @@ impl Tier {
         outcome.is_ok()
     }
 
-    /// Gives `None` once the broker stops. `work` must not call the store.
+    /// Runs `work` with the node, or returns `None` once the broker is stopping. `work` must not call the store.
     fn with_node<T>(&self, work: impl FnOnce(&Arc<Shared>) -> T) -> Option<T> {
         if self.is_stopped() {
             return None;
@@ -191,7 +191,7 @@ impl Tier {
         });
     }
 
-    /// Waits until the rate has paid for all earlier bytes, and charges these. `check` may end the wait.
+    /// Waits out the throttle time of all earlier bytes, and then charges these. An error from `check` ends the wait.
     fn pace(
         &self,
         throttle: &Mutex<Throttle>,
@@ -234,7 +234,7 @@ impl Tier {
             let view = shared.node.view();
             let (image, me) = (&view.image, shared.node.me());
             *self.settings.lock() = Arc::clone(&view.settings);
-            // Older metadata may name this broker for work that is no longer its own.
+            // Until the broker has registered, stale metadata may assign it work that is no longer its own.
             let is_registered = shared.node.own_registration(image).is_some();
             if followed.replace(image.position()) != Some(image.position()) {
                 self.follow_leaderships(is_registered.then_some(&**image), me);
@@ -336,7 +336,7 @@ fn stopping() -> Error {
     Error::new(ErrorKind::Fenced, "The broker stops.")
 }
 
-/// The pause after this many failures in a row.
+/// The backoff after this many consecutive failures.
 fn backoff_ms(settings: &BrokerConfig, failures: u32) -> u64 {
     let factor = 2_u64.saturating_pow(failures.saturating_sub(1));
     settings
@@ -345,7 +345,7 @@ fn backoff_ms(settings: &BrokerConfig, failures: u32) -> u64 {
         .min(settings.remote_retry_backoff_max_ms)
 }
 
-/// The outcome comes once this node's view has the result.
+/// Submits a change to the controller. The outcome arrives once this node's view has the result.
 fn submit(shared: &Arc<Shared>, change: TierChange) -> Receiver<Outcome> {
     let (told, answer) = channel();
     let extension = Extension::Tier(change);

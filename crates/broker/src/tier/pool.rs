@@ -1,4 +1,4 @@
-//! Threads that exist only while there is work. Nobody joins them, because a store may hang.
+//! Threads that exist only while there is work. They are never joined, because a store may hang.
 
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -15,7 +15,7 @@ struct State {
 }
 
 impl Pool {
-    /// Work begins in the order in which it came. It must not panic.
+    /// Queues `work`, which must not panic. Work starts in submission order.
     pub fn run(&self, threads_max: usize, work: impl FnOnce() + Send + 'static) {
         let mut state = self.0.lock();
         state.queue.push_back(Box::new(work));
@@ -62,7 +62,7 @@ mod tests {
     use super::*;
     use std::sync::mpsc::channel;
 
-    /// Only a failing test waits for this long.
+    /// Only a failing test reaches this timeout.
     const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(120);
 
     #[test]

@@ -16,9 +16,9 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// A request starts when its first chunk is at most this far ahead of a reader.
+/// A read-ahead request starts when its first chunk is at most this many chunks ahead of the reader.
 const AHEAD_CHUNKS: usize = 4;
-/// The same once the reader has finished a chunk, if there is room to spare and no quota.
+/// The read-ahead distance once the reader has finished a chunk, if the cache has spare room and no quota applies.
 const FAR_AHEAD_CHUNKS: usize = 8;
 /// The memory of the cache's own entry for an object.
 const ENTRY_BYTES: usize = 512;
@@ -39,7 +39,7 @@ pub(super) struct Key {
     place: Place,
 }
 
-/// The segment, and for a chunk its index.
+/// The segment and, for a chunk download, the segment's index.
 type Job = (Segment, Option<Arc<Index>>);
 
 #[derive(Clone)]
@@ -54,7 +54,7 @@ pub(super) enum Missing {
     Failed(Error),
 }
 
-/// One call of the node.
+/// The context of one remote read by the node.
 pub(super) struct Reading<'a> {
     pub tier: &'a Tier,
     pub manifest: &'a Manifest,
@@ -258,7 +258,8 @@ impl Reading<'_> {
     }
 }
 
-/// Groups the chunks `from..count`. The borders are fixed, so that a reader's progress does not split requests.
+/// Groups the chunks `from..count` into requests. The boundaries are fixed, so that a reader's progress does not split
+/// requests.
 fn requests(from: usize, count: usize) -> impl Iterator<Item = Range<usize>> {
     let starts = (from - from % CHUNKS_PER_REQUEST..count).step_by(CHUNKS_PER_REQUEST);
     starts.map(move |start| start.max(from)..count.min(start + CHUNKS_PER_REQUEST))
@@ -335,7 +336,8 @@ impl Tier {
         self.start_downloads();
     }
 
-    /// Counts and logs a failure. A missing or damaged object is its partition's problem until it is read or deleted.
+    /// Counts and logs a failure. A missing or damaged object is reported as its partition's problem until it is read
+    /// successfully or deleted.
     fn note_download(&self, object: &Key, error: Option<&Error>) {
         let (topic, partition) = (&*object.place.topic, object.place.partition);
         let damage = error.filter(|it| matches!(it.kind, ErrorKind::NotFound | ErrorKind::Damaged));

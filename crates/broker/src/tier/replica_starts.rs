@@ -1,4 +1,4 @@
-//! Looks up where a new replica begins its log. The follower asks again until the answer is there.
+//! Looks up where a new replica starts its log. The follower polls until the result is ready.
 
 use super::Tier;
 use super::pool::Pool;
@@ -11,10 +11,10 @@ use std::collections::BTreeMap;
 
 /// Lookups that run at once.
 const LOOKUPS_MAX: usize = 4;
-/// How long an answer waits for its follower.
+/// How long a result is kept for its follower.
 const KEPT_MS: u64 = 60_000;
 
-/// An offset, and the producer snapshot there.
+/// A start offset, and the producer snapshot at that offset.
 type Start = (Offset, Option<Bytes>);
 
 #[derive(Default)]
@@ -37,7 +37,7 @@ impl Tier {
         let mut lookups = self.replica_starts.lookups.lock();
         match lookups.insert(place.clone(), Lookup::Running) {
             Some(Lookup::Running) => return RemoteLookup::Pending,
-            // The leader's start has passed the answer.
+            // The result is below the leader's start offset by now, so look it up again.
             Some(Lookup::Ended { result: Ok((start, _)), .. }) if start < leaders_start => {}
             Some(Lookup::Ended { result, .. }) => {
                 lookups.remove(place);

@@ -1,7 +1,7 @@
-//! Decides when each partition's uploader takes a step, and in which lane. It has no threads and no clock.
+//! Decides when each partition's uploader takes a step, and in which queue (lane). It has no threads and no clock.
 //!
-//! A partition takes one step at a time. It may wait in both lanes at once, so a claim or a move of its start does not
-//! wait behind the uploads of other partitions.
+//! A partition takes one step at a time. It may be queued in both lanes at once, so claiming its manifest or advancing
+//! its start offset does not wait behind other partitions' uploads.
 
 use super::backoff_ms;
 use super::reader::Key;
@@ -15,14 +15,14 @@ use std::collections::BTreeMap;
 pub(super) enum Lane {
     /// A step that uploads nothing.
     Quick,
-    /// Any step.
+    /// A step that may also upload.
     Upload,
 }
 
-/// The shell calls [`Schedule::begin`] once for each of them, when a thread of the lane is free.
+/// Newly queued steps. The shell calls [`Schedule::begin`] once for each, when a thread of its lane is free.
 pub(super) type Queued = Vec<(TopicPartition, Lane)>;
 
-/// One step.
+/// One running step of a partition's uploader.
 pub(super) struct Turn {
     pub key: TopicPartition,
     pub lane: Lane,
@@ -41,7 +41,7 @@ pub(super) enum Outcome {
     Failed(Error),
 }
 
-/// A change of a partition's problem.
+/// A partition's tiering problem has begun or ended.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum News {
     Began(Error),
@@ -66,7 +66,7 @@ struct Entry {
     due: Option<(u64, Lane)>,
     failures: u32,
     problem: Option<Error>,
-    /// The first missing or damaged object that a read has met.
+    /// The first missing or damaged object that a read has found.
     damage: Option<(Key, Error)>,
 }
 
@@ -119,7 +119,7 @@ impl Entry {
                 } else if lane == Lane::Quick {
                     self.upload.is_wanted = true;
                 }
-                // A claim may succeed before each upload that fails.
+                // Keep the failure count, because the manifest claim may succeed before every failing upload.
                 if lane == Lane::Quick || (has_more && !has_uploaded) {
                     return None;
                 }
@@ -133,7 +133,7 @@ impl Entry {
                 if error.kind == ErrorKind::Fenced {
                     self.uploader = None;
                 }
-                // Each change of the leader may cause one of these.
+                // Do not report the first such error, because any leader change may cause one.
                 if matches!(error.kind, ErrorKind::Fenced | ErrorKind::Conflict)
                     && self.failures == 1
                 {
@@ -147,7 +147,7 @@ impl Entry {
 }
 
 impl Schedule {
-    /// Takes all tiered partitions that this broker leads.
+    /// Sets the complete list of tiered partitions that this broker leads.
     pub fn follow(&mut self, leads: BTreeMap<TopicPartition, TierLead>, out: &mut Queued) {
         self.entries.retain(|key, entry| {
             if !leads.contains_key(key) {
@@ -184,7 +184,7 @@ impl Schedule {
         self.is_open = false;
     }
 
-    /// The store works. Each partition takes a step soon, whatever its backoff.
+    /// Resumes once the store works. Each partition takes a step soon, regardless of its backoff.
     pub fn resume(&mut self, out: &mut Queued) {
         self.is_open = true;
         for (&key, entry) in &mut self.entries {
@@ -192,7 +192,7 @@ impl Schedule {
         }
     }
 
-    /// A thread is free for a queued step. If this gives a turn, [`Schedule::end`] must follow.
+    /// Starts a queued step on a free thread. If this returns a `Turn`, [`Schedule::end`] must follow.
     pub fn begin(&mut self, key: TopicPartition, lane: Lane) -> Option<Turn> {
         let entry = self.entries.get_mut(&key)?;
         entry.wish(lane).is_queued = false;
@@ -235,7 +235,8 @@ impl Schedule {
         entry.problem.as_ref().or(entry.damage.as_ref().map(|(_, error)| error))
     }
 
-    /// Notes that an object is missing or damaged, or with `None` that it is sound. Says whether it is the first damage.
+    /// Records that an object is missing or damaged, or with `None` that it is intact. Returns whether this is the
+    /// partition's first damage.
     pub fn note_read(&mut self, key: TopicPartition, object: &Key, damage: Option<&Error>) -> bool {
         let Some(entry) = self.entries.get_mut(&key) else { return false };
         match damage {

@@ -10,7 +10,7 @@ use headwater_tier::internal::{
 use parking_lot::Mutex;
 use std::sync::Arc;
 
-/// How often a store that works is checked. A check that takes as long has failed.
+/// The interval between health checks of a working store, and also a check's timeout.
 const CHECK_EVERY_MS: u64 = 60_000;
 
 /// The broker's store, if it has one.
@@ -25,7 +25,7 @@ pub(crate) struct Bucket {
 
 #[derive(Default)]
 struct Health {
-    /// Whether the full check has passed, and the store has at most been unavailable since.
+    /// Whether the full check has passed, and no error other than unavailability has occurred since.
     is_checked: bool,
     problem: Option<Error>,
     failures: u32,
@@ -36,13 +36,13 @@ struct Health {
 /// Checks the store's settings as a start does. Sends no request.
 ///
 /// # Errors
-/// The reason for which a start would be refused.
+/// The error with which a start would fail.
 pub fn check_store_settings(options: &BrokerOptions) -> Result<(), String> {
     Bucket::open(&options.server, options.open_cloud_store).map(drop)
 }
 
 impl Bucket {
-    /// Sends no request. An error is a sentence for the operator.
+    /// Opens the store without sending a request. An error is a message for the operator.
     pub fn open(server: &ServerConfig, open_cloud: Option<OpenStore>) -> Result<Self, String> {
         let layers = Layers::at_start(server);
         let text = |name: &str| {
@@ -118,7 +118,7 @@ impl Tier {
         checked
     }
 
-    /// Has the store checked soon if an error may concern all of it.
+    /// Schedules an early health check if an error may affect the whole store.
     pub(super) fn suspect_store(&self, error: &Error) {
         if matches!(error.kind, ErrorKind::Unavailable | ErrorKind::Misconfigured) {
             let soon_ms = self.now_ms().saturating_add(backoff_ms(&self.settings(), 1));

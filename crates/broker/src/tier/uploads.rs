@@ -17,7 +17,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-/// Threads for claims and moves of the start.
+/// The number of threads for claiming manifests and advancing start offsets.
 const QUICK_THREADS: usize = 2;
 
 #[derive(Default)]
@@ -47,7 +47,7 @@ impl Tier {
         result
     }
 
-    /// The error of the partition's last step, or a missing or damaged object that a read has met.
+    /// The error of the partition's last step, or a missing or damaged object that a read has found.
     pub(super) fn problem_of(&self, partition: TopicPartition) -> Option<String> {
         self.uploads.schedule.lock().problem_of(partition).map(Error::to_string)
     }
@@ -62,7 +62,7 @@ impl Tier {
         self.schedule(|schedule, out| schedule.tick(self.now_ms(), out));
         if self.uploads.reports.is_idle() && !self.uploads.unreported.lock().is_empty() {
             self.run(&self.uploads.reports, 1, |tier| {
-                // If this fails, the next step of each partition asks again.
+                // If this fails, each partition's next step queues the report again.
                 let all = Vec::from_iter(std::mem::take(&mut *tier.uploads.unreported.lock()));
                 for some in all.chunks(ITEMS_PER_COMMAND_MAX) {
                     tier.record(TierChange::Uploaded(some.to_vec()));
@@ -88,7 +88,8 @@ impl Tier {
         let news = self
             .schedule(|schedule, out| schedule.end(turn, outcome, self.now_ms(), &settings, out));
         let (topic, partition) = (&*name, key.partition.0);
-        // An outage hits all partitions, and the check of the store tells of its end.
+        // An outage hits all partitions, so its errors are rate-limited, and the store's health check logs the
+        // recovery.
         match news {
             Some(News::Began(error))
                 if error.kind != ErrorKind::Unavailable || self.is_news("failed uploads") =>
@@ -102,7 +103,8 @@ impl Tier {
         }
     }
 
-    /// Opens the log, and rolls it if that is due. Gives the bytes that wait for their upload, if the log is ready.
+    /// Opens the log, and rolls it if that is due. Returns the bytes that await upload, or `None` if the log is not
+    /// ready.
     fn pending_bytes(&self, turn: &Turn) -> Option<u64> {
         self.with_node(|shared| {
             let (view, mut out) = (shared.node.view(), Outbox::new());
@@ -122,7 +124,7 @@ impl Tier {
         let uploader = turn.uploader.get_or_insert_with(|| {
             Uploader::new(lead.place.clone(), self.cluster_id().to_owned(), lead.leader_epoch)
         });
-        // The first step of a new epoch waits for this one.
+        // Abort when the leader epoch ends, because the new epoch's first step waits for this one.
         let check = || match self.uploads.schedule.lock().leads(key, lead) {
             true => Ok(()),
             false => Err(Error::new(ErrorKind::Fenced, "The leader epoch has ended.")),

@@ -1,4 +1,4 @@
-//! The controller's side of a new connection: TLS, the login, and the right CLUSTER_ACTION.
+//! The controller's side of a new connection: TLS, the login, and the CLUSTER_ACTION permission.
 
 use crate::shared::Shared;
 use headwater_client::Streams;
@@ -103,7 +103,7 @@ impl Guard for ListenerGuard {
     }
 }
 
-/// Also returns the principal of the certificate. It counts only without a login.
+/// Completes the TLS handshake. Also returns the certificate's principal, which applies only without a SASL login.
 async fn handshake(
     stream: TcpStream,
     tls: &ListenerTls,
@@ -117,7 +117,8 @@ async fn handshake(
     let stream = match TlsAcceptor::from(tls.server_config()).accept(stream).into_fallible().await {
         Ok(stream) => stream,
         Err((error, stream)) => {
-            // The caller stops reading at the alert. The wait keeps a reset from overtaking that.
+            // The peer stops reading at the TLS alert. Wait before closing, so that a reset does not overtake the
+            // alert.
             refuse(plain(stream), "").await;
             return Err(error);
         }
@@ -189,8 +190,8 @@ fn own_users(server: &Server, salt: &[u8]) -> Vec<OwnUser> {
     ScramHash::ALL.into_iter().filter_map(own).collect()
 }
 
-/// The node's own login wins over the metadata, because a controller with empty or old metadata must let in the leader
-/// that brings the new one. Delegation tokens are not for nodes.
+/// The node's own credentials take precedence over the metadata, because a controller with empty or stale metadata must
+/// admit the leader that updates it. Nodes cannot use delegation tokens.
 struct NodeUsers<'a> {
     own: &'a [OwnUser],
     known: KnownUsers<'a>,

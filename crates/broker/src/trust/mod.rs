@@ -1,4 +1,4 @@
-//! How nodes prove themselves to each other: this node's credentials, and the guards of its controller listeners.
+//! How nodes authenticate each other: this node's credentials, and the guards of its controller listeners.
 //!
 //! As in Kafka, a node connects with the settings of the listener that it connects to.
 
@@ -19,7 +19,7 @@ use std::net::IpAddr;
 const BROKER_MECHANISM: &str = "sasl.mechanism.inter.broker.protocol";
 const CONTROLLER_MECHANISM: &str = "sasl.mechanism.controller.protocol";
 
-/// The TLS and the logins of this node's own connections.
+/// The TLS settings and SASL credentials for this node's outgoing connections.
 #[derive(Default)]
 pub(crate) struct Trust {
     pub brokers: Security,
@@ -29,7 +29,7 @@ pub(crate) struct Trust {
 }
 
 impl Trust {
-    /// An error is a sentence for the operator.
+    /// Builds this node's credentials. An error is a message for the operator.
     pub fn new(
         server: &ServerConfig,
         certificates: &Certificates,
@@ -100,7 +100,7 @@ fn with_login(
     setting: &str,
     logins: &Logins,
 ) -> Result<Security, String> {
-    // Kafka's default is Kerberos.
+    // Default to the first enabled mechanism, because Kafka's default, Kerberos, is not supported.
     let first =
         || Some(listener.get("sasl.enabled.mechanisms")?.split(',').next()?.trim().to_owned());
     let name =
@@ -130,7 +130,8 @@ fn with_login(
         .map_err(|error| format!("{error} (see {line_name}, or the JAAS file)"))
 }
 
-/// Says what each controller listener leaves open. On loopback an open node exposes nothing that its other ports hide.
+/// Returns a warning for each insecure controller listener. A loopback listener gets none if all the broker's listeners
+/// are PLAINTEXT, because it then exposes nothing more.
 fn exposures(server: &ServerConfig) -> impl Iterator<Item = String> {
     let is_open =
         server.listeners.iter().all(|one| one.security_protocol == SecurityProtocol::Plaintext);

@@ -37,7 +37,7 @@ fn authority() -> Authority {
     Authority::new("authority", SystemTime::now()).unwrap()
 }
 
-/// The lines with a new certificate of `issuer`, and with trust in `trusted`.
+/// The settings for a new certificate from `issuer`, and a trust store with `trusted`.
 fn stores(issuer: &Authority, name: &str, trusted: &Authority) -> String {
     let own = issuer.issue(name, &["127.0.0.1"]).unwrap();
     let [key, chain, trusted] =

@@ -1,5 +1,5 @@
-//! Tests as a user of the clients writes them. `docs/rust/testing-your-application.md` shows them; the last
-//! test here compares.
+//! Tests as an application developer would write them. `docs/rust/testing-your-application.md` shows them, and the last
+//! test checks that the page matches.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "tests")]
 

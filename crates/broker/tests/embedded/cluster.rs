@@ -20,14 +20,14 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
 
-/// How often a test asks its cluster while it waits.
+/// How often a waiting test polls its cluster.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// A test that has waited so long for its cluster fails.
+/// A test fails after waiting this long for its cluster.
 const WAIT_MAX: Duration = Duration::from_secs(300);
 
-/// Keeps the ports of the controllers free for them: a socket that is bound and does not listen keeps
-/// others away, and lets a broker listen there.
+/// Reserves the controllers' ports. A socket that is bound but not listening keeps a port from being handed out, and
+/// still lets a broker listen there.
 struct Ports(BTreeMap<i32, (u16, Socket)>);
 
 impl Ports {
@@ -64,7 +64,7 @@ impl Ports {
             .unwrap()
     }
 
-    /// As a configuration file of Apache Kafka has it.
+    /// A node's config in the form of an Apache Kafka properties file.
     fn config(&self, node: i32, folder: &TempDir) -> ServerConfig {
         let voter = |(id, (port, _)): (&i32, &(u16, Socket))| format!("{id}@127.0.0.1:{port}");
         let voters: Vec<String> = self.0.iter().map(voter).collect();
@@ -93,7 +93,7 @@ async fn partition(admin: &AdminClient, topic: &str) -> PartitionDescription {
     described.remove(topic).unwrap().unwrap().partitions.remove(0)
 }
 
-/// Looks again and again until `is_reached` accepts the result, and returns that result.
+/// Polls `look` until `is_reached` accepts the result, and returns that result.
 async fn wait_until<T: std::fmt::Debug>(
     goal: &str,
     look: impl AsyncFn() -> T,
@@ -154,7 +154,7 @@ async fn three_brokers_form_a_cluster_and_one_can_leave_and_return() {
 async fn a_broker_that_waits_for_the_others_can_be_stopped() {
     let (ports, folder) = (Ports::take(), tempfile::tempdir().unwrap());
     for _ in 0..2 {
-        // The second start finds the folder as the first one has left it.
+        // The second start uses the directory that the first one left.
         let started = Broker::start_until(ports.config(1, &folder), std::future::ready(())).await;
         assert!(started.unwrap().is_none());
     }
@@ -190,7 +190,7 @@ async fn write_and_read_on(broker: &Broker) -> i64 {
     offset
 }
 
-/// Waits until the answer of `/readyz` has these words.
+/// Waits until the response of `/readyz` contains `words`.
 async fn wait_for_readyz(metrics: Option<SocketAddr>, words: &str) {
     let ask = async || {
         let mut stream = TcpStream::connect(metrics.unwrap()).unwrap();
@@ -202,7 +202,7 @@ async fn wait_for_readyz(metrics: Option<SocketAddr>, words: &str) {
 
 #[tokio::test]
 async fn an_active_controller_whose_disk_hangs_hands_over_and_returns() {
-    // No other timeout may do the work.
+    // No other timeout may cause the hand-over.
     let never = "86400000";
     let settings = [
         ("metrics.listener", "127.0.0.1:0"),
@@ -258,12 +258,12 @@ async fn a_broker_stops_if_no_controller_learns_of_its_failed_folder() {
     producer.send(record()).await.unwrap().await.unwrap();
     one.shutdown().await.unwrap();
 
-    // Broker 2 leads now. It writes only to the folder of that partition, so the other one stays in service.
+    // Broker 2 leads now. It writes only to that partition's log directory, so the other one stays online.
     two.set_disk(DiskState::Broken);
     let _refused = producer.send(record()).await.unwrap();
     let is_open = async || TcpStream::connect(two.bootstrap()).is_ok();
     wait_until("the stop", is_open, |is_open| !is_open).await;
-    // It panics with the broker's reason.
+    // This panics with the reason why the broker stopped.
     two.stop();
 }
 
@@ -280,7 +280,7 @@ async fn nodes_that_began_alone_are_not_ready_beside_each_other() {
     let start = |node, folder: usize| {
         Broker::start(ports.dynamic(node, "broker,controller", 2, &folders[folder]))
     };
-    // So far this is a cluster that grows.
+    // Until node 2 starts, this looks like a single node that grows into a cluster.
     let one = start(1, 0).await.unwrap();
     wait_for_readyz(one.metrics_address(), "200 OK").await;
     let two = start(2, 1).await.unwrap();
@@ -369,7 +369,7 @@ async fn a_topic_that_a_client_creates_by_using_it_gets_the_brokers_defaults() {
         usual.given().iter().fold(ServerConfig::builder(), |all, (name, text)| all.set(name, text));
     let own = own.set("num.partitions", "6").set("default.replication.factor", "1");
     let second = Broker::start(own.build().unwrap()).await.unwrap();
-    // Metadata v0 for topic `t`. A client might ask the other broker.
+    // Send a raw Metadata v0 request for topic `t`, because a client might choose the other broker.
     let request = [0, 0, 0, 17, 0, 3, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 1, 0, 1, b't'];
     let mut connection = std::net::TcpStream::connect(second.bootstrap()).unwrap();
     std::io::Write::write_all(&mut connection, &request).unwrap();
@@ -505,7 +505,8 @@ async fn a_broker_that_catches_up_from_a_snapshot_removes_a_topic_that_was_delet
     let key = TopicKey::Name("gone".to_owned());
     let call = DeleteTopics { topics: [key.clone()].into(), ..Default::default() };
     admin.delete_topics(call).await.remove(&key).unwrap().unwrap();
-    // A voter keeps two snapshots, and the log since the older one. So both forget the deletion after a few more.
+    // A voter keeps two snapshots, and the log since the older one. So after a few more snapshots, neither voter has
+    // the deletion record.
     for node in [1, 2] {
         let folder = cluster.broker(node).folder().join("__cluster_metadata-0");
         let newest_snapshot = || {
@@ -527,7 +528,7 @@ async fn a_broker_that_catches_up_from_a_snapshot_removes_a_topic_that_was_delet
     wait_until("the removal", async || replica.exists(), |exists| !exists).await;
 }
 
-/// A node with the lines of a file.
+/// Starts a node from the lines of a properties file.
 async fn start_from(lines: &str, folder: &TempDir) -> Result<Broker, headwater_broker::StartError> {
     let server = ServerConfig::embedded().properties("server.properties", lines).unwrap();
     Broker::start(server.set("log.dirs", folder.path().to_str().unwrap()).build().unwrap()).await

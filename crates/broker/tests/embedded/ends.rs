@@ -1,4 +1,4 @@
-//! How a broker ends that cannot go on, and what a part of it that fails costs.
+//! How a broker stops after a fatal error, and how far a partial failure spreads.
 
 #![allow(clippy::expect_used, clippy::panic, clippy::indexing_slicing, reason = "helpers of tests")]
 
@@ -41,7 +41,7 @@ impl Client {
         self.try_send(request, version).expect("sent");
     }
 
-    /// Fails where the broker has closed the connection.
+    /// Fails if the broker has closed the connection.
     fn try_send<R: Request>(&mut self, request: &R, version: i16) -> std::io::Result<()> {
         let mut writer = Writer::new();
         encode_request(&mut writer, request, version, 1, None).expect("it can be said");
@@ -51,7 +51,7 @@ impl Client {
         self.stream.write_all(&frame)
     }
 
-    /// The answer; `None` where the broker closed the connection.
+    /// Reads the response, or returns `None` if the broker closed the connection.
     fn receive<R: Request>(&mut self, version: i16) -> Option<R::Response> {
         let mut length = [0; 4];
         self.stream.read_exact(&mut length).ok()?;
@@ -65,7 +65,7 @@ impl Client {
         self.try_create_topic(name, false).expect("an answer")
     }
 
-    /// `None` where the broker closed the connection.
+    /// Returns `None` if the broker closed the connection.
     fn try_create_topic(&mut self, name: &str, validate_only: bool) -> Option<i16> {
         let request = CreateTopicsRequest {
             topics: vec![CreatableTopic {
@@ -110,7 +110,7 @@ impl Client {
         self.send(&request, 9);
     }
 
-    /// Asks for records of an empty partition and goes on.
+    /// Sends a fetch for an empty partition, without waiting for the response.
     fn begin_fetch(&mut self, topic: &str, max_wait_ms: i32) {
         let request = FetchRequest {
             replica_id: -1,
@@ -132,8 +132,8 @@ impl Client {
     }
 }
 
-/// Panics when it is asked about reading `boom` for the third time: a fetch asks twice before it
-/// waits, and once more when it is resumed.
+/// An authorizer that panics on the third READ check of topic `boom`. A fetch checks twice before it waits, and once
+/// more when it is resumed.
 #[derive(Default)]
 struct Panics {
     asked: AtomicUsize,
@@ -178,7 +178,7 @@ async fn a_request_that_panics_at_its_deadline_costs_its_connection_alone() {
     assert_eq!(other.create_topic("boom"), 0);
     reader.begin_fetch("boom", 1);
     assert!(reader.receive::<FetchRequest>(12).is_none(), "closed");
-    // Deadlines are still kept.
+    // Request deadlines still fire.
     assert_eq!(other.create_topic("quiet"), 0);
     other.begin_fetch("quiet", 1);
     assert!(other.receive::<FetchRequest>(12).is_some());
@@ -210,7 +210,8 @@ async fn pipelined_produces_are_answered_in_order_and_a_stop_releases_the_direct
         if life == 0 {
             assert_eq!(client.create_topic("orders"), 0);
         }
-        // After bursts of one size a commit may wait for as many requests, and a smaller burst must still end.
+        // After bursts of one size, a group commit may wait for that many requests. A smaller burst must still
+        // complete.
         for in_flight in [5, 5, 5, 5, 2, 1, 5, 5] {
             (0..in_flight).for_each(|_| client.begin_produce("orders"));
             for _ in 0..in_flight {
@@ -232,9 +233,9 @@ async fn an_empty_log_folder_of_a_cluster_begins_no_other_one() {
     let broker = Broker::start(stored(&first)).await.expect("a broker starts");
     broker.shutdown().await.expect("stopped cleanly");
 
-    // The second folder is new, and no partition comes into it.
+    // The second log directory is new, and gets no partition.
     let broker = Broker::start(stored_in(&[&first, &second])).await.expect("a broker starts");
-    // A broker that is killed now leaves this.
+    // Copy the directory as a kill at this moment would leave it.
     std::fs::create_dir(&killed).expect("made");
     for entry in std::fs::read_dir(&second).expect("there") {
         let path = entry.expect("readable").path();
@@ -290,7 +291,7 @@ async fn a_start_that_fails_leaves_nothing_running() {
     let proof = folder.path().join(".kafka_cleanshutdown");
     let proven = std::fs::read(&proof).expect("stopped cleanly");
 
-    // The metadata knows another cluster: that is found out when the controller runs already.
+    // The cluster id differs from the metadata's. Startup detects that only after the controller has started.
     let file = folder.path().join("meta.properties");
     let right = std::fs::read_to_string(&file).expect("there");
     let wrong: String = right
@@ -304,7 +305,7 @@ async fn a_start_that_fails_leaves_nothing_running() {
     let refused = Broker::start(stored(folder.path())).await.expect_err("another cluster");
     assert!(matches!(refused, StartError::Folder(_)), "{refused}");
     assert_eq!(std::fs::read(&proof).expect("still there"), proven);
-    // After a crash there is none, and a start that is refused makes none.
+    // After a crash there is no clean-shutdown file, and a failed start does not create one.
     std::fs::remove_file(&proof).expect("removed");
     Broker::start(stored(folder.path())).await.expect_err("another cluster");
     assert!(!proof.exists());
@@ -313,7 +314,7 @@ async fn a_start_that_fails_leaves_nothing_running() {
     let broker = Broker::start(stored(folder.path())).await.expect("the lock was given back");
     broker.shutdown().await.expect("stopped cleanly");
 
-    // Another log folder is in use.
+    // Another log directory is in use.
     let proven = std::fs::read(&proof).expect("stopped cleanly");
     let used = tempfile::tempdir().expect("a folder");
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(DiskOptions::default()).expect("threads"));
@@ -336,7 +337,7 @@ async fn a_refused_first_start_leaves_a_formatted_folder_new() {
         let config = ServerConfig::embedded().set("log.dirs", data);
         config.set("metadata.log.dir", metadata).build().expect("sound settings")
     };
-    // A file stands where the metadata log is to be.
+    // A file blocks the path of the metadata log's directory.
     std::fs::create_dir(&metadata).expect("made");
     let in_the_way = metadata.join("__cluster_metadata-0");
     std::fs::write(&in_the_way, "").expect("written");
@@ -359,11 +360,11 @@ async fn a_broker_whose_metadata_cannot_be_written_stops_by_itself() {
     let mut broker = Broker::start(server).await.expect("a broker starts");
     let mut client = Client::connect(&broker);
     assert_eq!(client.create_topic("first"), 0);
-    // Commands are decided one after the other: when this one is, the first one's snapshot is written.
+    // The controller decides commands in order, so the first one's snapshot is written when this one returns.
     assert_eq!(client.try_create_topic("second", true), Some(0));
     let metadata = folder.path().join("__cluster_metadata-0");
     std::fs::rename(&metadata, folder.path().join("gone")).expect("renamed");
-    // Refused, or not answered any more: the broker may have stopped by then.
+    // A request is rejected, or gets no response because the broker has already stopped.
     let refused =
         ["a", "b", "c"].iter().any(|name| client.try_create_topic(name, false) != Some(0));
     assert!(refused);

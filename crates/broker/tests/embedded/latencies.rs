@@ -1,4 +1,4 @@
-//! How long requests take, as the metrics tell it.
+//! The request latency metrics.
 
 #![allow(clippy::expect_used, reason = "helpers of tests")]
 
@@ -16,10 +16,10 @@ use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The newest version that names topics by their names.
+/// The highest Fetch version that identifies topics by name.
 const FETCHES_BY_NAME: i16 = 12;
 
-/// A figure of the metrics' page.
+/// Reads one value from the metrics page.
 fn figure(broker: &Broker, line: &str) -> f64 {
     let address = broker.metrics_address().expect("it was asked for");
     let mut stream = TcpStream::connect(address).expect("it listens");
@@ -58,7 +58,7 @@ async fn a_request_that_waits_takes_as_long_as_it_waits() {
         ..FetchRequest::default()
     };
     connection.call(&fetch, FETCHES_BY_NAME, PATIENCE).await.expect("nothing, after a while");
-    // When this is answered the fetch was counted.
+    // Once this response arrives, the fetch has been counted.
     connection.call(&ApiVersionsRequest::default(), 0, PATIENCE).await.expect("versions");
 
     let name = "kafka_network_requestmetrics_totaltimems";

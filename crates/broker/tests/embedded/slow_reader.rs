@@ -1,5 +1,4 @@
-//! A client that does not read its answer costs itself and nobody else: the other connections of
-//! its worker are served all the while.
+//! A client that does not read its response stalls only itself. Its worker keeps serving the other connections.
 
 #![allow(clippy::expect_used, clippy::indexing_slicing, reason = "helpers of tests")]
 
@@ -17,10 +16,11 @@ use std::time::Duration;
 
 /// Long enough for a loaded machine; nothing here waits for it to pass.
 const PATIENCE: Duration = Duration::from_secs(60);
-/// More than the kernel keeps for a socket on either side.
+/// More than the kernel's socket buffers on either side hold.
 const ANSWER_BYTES_MIN: usize = 16 << 20;
 
-/// Long values make a large answer cheaply. From short ones alone, an unoptimised broker needs many seconds for it.
+/// Long config values make a large response cheaply. With only short ones, an unoptimised broker needs many seconds to
+/// build it.
 async fn start() -> Broker {
     let names = ["expected.issuer", "scope", "scope.claim.name", "sub.claim.name"];
     let lines = names.map(|name| format!("sasl.oauthbearer.{name}={}\n", "x".repeat(30_000)));
@@ -79,8 +79,8 @@ async fn others_are_served_while_a_client_does_not_read() {
         send(&slow, &huge_request(), 4);
         let length = read_length(&slow);
         assert!(length >= ANSWER_BYTES_MIN, "{length} bytes do not block a socket");
-        // One more request that has come already, and one that has not: neither may be waited for
-        // while the answer is blocked.
+        // While the response is blocked, the broker must not poll for reads, whether or not another request has
+        // arrived.
         send(&slow, &ApiVersionsRequest::default(), 0);
         for _ in 0..3 {
             let other = connect(&bootstrap);
@@ -101,7 +101,7 @@ async fn others_are_served_while_a_client_does_not_read() {
     broker.shutdown().await.expect("a clean stop");
 }
 
-/// Requests that are pipelined are handled as their answers are taken, each of them and in order.
+/// Every pipelined request is handled, in order, as the client reads the earlier responses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn pipelined_requests_are_answered_in_order_as_their_answers_are_read() {
     let broker = start().await;

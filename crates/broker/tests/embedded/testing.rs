@@ -1,4 +1,4 @@
-//! What a test can do to its broker, and that it happens.
+//! Tests of the clock and the faults that `TestBroker` and `TestCluster` offer.
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::indexing_slicing, reason = "tests")]
 
@@ -41,7 +41,7 @@ async fn log_start(broker: &TestBroker) -> i64 {
 
 #[tokio::test]
 async fn retention_and_sessions_end_when_the_test_says_so() {
-    /// Far more than fit on the stack of [`STACK_BYTES`], if each took its part of it.
+    /// Enough groups to overflow a stack of [`STACK_BYTES`] if they were handled recursively.
     const GROUPS: usize = 1_000;
     const STACK_BYTES: usize = 256 << 10;
     let broker = TestBroker::start_with([("offsets.topic.num.partitions", "1")]);
@@ -59,7 +59,7 @@ async fn retention_and_sessions_end_when_the_test_says_so() {
         topic_partitions: Some(Vec::new()),
         ..Default::default()
     };
-    // The coordinator is new, and refuses everybody until it has read its log.
+    // The new coordinator rejects all requests until it has loaded its log.
     let loading = ErrorCode::CoordinatorLoadInProgress.code();
     while connection.send(&join(0), 1, PATIENCE).await.unwrap().await.unwrap().error_code == loading
     {

@@ -1,4 +1,4 @@
-//! The stop of a mirror, with and without its source, and the way back.
+//! Stopping a mirror with and without its source, and failing back.
 
 use crate::support::{
     COMMITTED, Look, MIRROR, Pair, Side, broker, same, start, three_brokers, write,
@@ -9,7 +9,7 @@ use headwater_producer::{Record, TransactionalProducer};
 use headwater_protocol::extension::mirror::finding;
 use std::time::Duration;
 
-/// Begins a stop that something blocks.
+/// Starts a cut-over that is expected to be blocked.
 async fn begin_stop(pair: &Pair) {
     let report = pair.try_stop(|options| options.timeout = Some(Duration::from_millis(300))).await;
     assert!(!report.is_complete, "{report:#?}");
@@ -21,7 +21,7 @@ async fn open_transaction(pair: &Pair) -> TransactionalProducer {
     let mut producer = pair.source.transactional().await;
     let transaction = producer.begin();
     transaction.send(Record::to("orders").value("open")).await.unwrap().await.unwrap();
-    // Its destructor would abort it.
+    // Dropping the transaction would abort it.
     std::mem::forget(transaction);
     pair.until_copied("orders").await;
     producer
@@ -181,7 +181,7 @@ async fn no_record_passes_for_a_duplicate_of_a_mirrored_producer() {
         producer_ids(&pair.target, "local").await,
         producer_ids(&pair.source, "orders").await
     );
-    // This one has the id that the target would have given out next.
+    // This source producer gets the id that the target would have assigned next.
     pair.source.write("orders", 3..4).await;
     pair.stop().await;
 

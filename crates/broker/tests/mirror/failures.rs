@@ -7,7 +7,7 @@ use headwater_operations::mirror::{self, State};
 use headwater_protocol::extension::mirror::finding;
 use std::path::Path;
 
-/// Waits for the failure of `orders`, checks that its three records are kept, and gives the reason.
+/// Waits until `orders` has failed, checks that its three records are kept, and returns the reason.
 async fn failure(pair: &Pair) -> String {
     pair.until_state("orders", State::Failed).await;
     let kept = [(0, "0"), (1, "1"), (2, "2")];
@@ -58,7 +58,7 @@ async fn records_that_expire_unread_fail_the_partition() {
     let (_source, mut target, pair) = start();
     pair.mirror_topic("orders", 3).await;
     pair.must("the pause", mirror::pause(&pair.target.admin, MIRROR, &[])).await;
-    // No fetch from before the pause outlives this.
+    // The restart ends any fetch from before the pause.
     target.restart();
     pair.source.write("orders", 3..7).await;
     let before = [(PartitionKey::new("orders", 0), Some(EndOffset(5)))].into();

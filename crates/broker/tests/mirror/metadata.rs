@@ -148,7 +148,7 @@ async fn the_sources_own_denial_of_writes_is_copied_unless_the_topic_has_stopped
 async fn a_fence_is_never_the_first_acl_and_goes_when_the_cut_over_is_called_off() {
     let (_source, _target, pair) = start_with(&AUTHORIZER, &AUTHORIZER);
     pair.mirror_topic("orders", 1).await;
-    // It keeps the cut-over from finishing.
+    // An open transaction keeps the cut-over from finishing.
     let mut producer = pair.source.transactional().await;
     let transaction = producer.begin();
     transaction.send(Record::to("orders").value("open")).await.unwrap().await.unwrap();

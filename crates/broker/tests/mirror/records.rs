@@ -100,7 +100,7 @@ async fn a_paused_topic_stays_behind_until_it_is_resumed() {
     pair.mirror_topic("orders", 2).await;
     let (admin, orders) = (&pair.target.admin, ["orders".to_owned()]);
     pair.must("the pause", mirror::pause(admin, MIRROR, &orders)).await;
-    // No fetch from before the pause outlives this.
+    // The restart ends any fetch from before the pause.
     target.restart();
     pair.until_state("orders", State::Paused).await;
 

@@ -1,4 +1,4 @@
-//! Mirrors of closed clusters, and the right to manage mirrors.
+//! Mirrors of secured clusters, and the permission to manage mirrors.
 
 use crate::support::{MIRROR, Pair, Side, broker};
 use headwater_broker::testing::{TestBroker, TestSecurity};

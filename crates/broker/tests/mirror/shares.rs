@@ -20,7 +20,7 @@ async fn start_of(side: &Side, group: &str) -> Look<i64> {
     Ok(offset.start.ok_or("no start")?)
 }
 
-/// A member of `workers` that has accepted the records up to this offset. Gives the first offset that it got.
+/// Returns a member of `workers` that has accepted the records up to `last`, and the first offset that it received.
 async fn work(pair: &Pair, side: &Side, last: i64) -> (ShareConsumer, i64) {
     let mut worker = ShareConsumer::from_properties(side.with(&[("group.id", "workers")])).unwrap();
     worker.subscribe(["jobs"]);

@@ -37,14 +37,14 @@ const QUICK: [(&str, &str); 6] = [
 
 pub type Settings<'a> = &'a [(&'a str, &'a str)];
 
-/// An error says why a goal is not reached yet.
+/// The result of one check. An error says why the goal is not reached yet.
 pub type Look<T> = Result<T, Box<dyn std::error::Error>>;
 
 pub fn same<T: PartialEq + Debug>(found: T, wanted: T) -> Look<()> {
     if found == wanted { Ok(()) } else { Err(format!("found {found:?}, wanted {wanted:?}").into()) }
 }
 
-/// Looks again and again until a look succeeds. After too long it gives the last error.
+/// Polls `look` until it succeeds. Returns the last error after a timeout.
 pub async fn poll<T>(look: impl AsyncFn() -> Look<T>) -> Result<T, String> {
     let (mut reason, mut looks) = ("no answer".to_owned(), interval(LOOK_EVERY));
     let looking = async {
@@ -90,7 +90,7 @@ pub fn start_with(source: Settings<'_>, target: Settings<'_>) -> (TestBroker, Te
     (source, target, pair)
 }
 
-/// Writes each number as key and value to partition 0, in a batch of its own. Gives the offsets.
+/// Writes each number as key and value to partition 0, in its own batch. Returns the offsets.
 pub async fn write(producer: &Producer, topic: &str, numbers: Range<i64>) -> Vec<i64> {
     let mut offsets = Vec::new();
     for number in numbers {
@@ -254,7 +254,7 @@ impl Pair {
             .await;
     }
 
-    /// Creates a topic of one partition with so many records, and then the mirror. Waits for the copy.
+    /// Creates a topic with one partition and `count` records, and then the mirror. Waits for the copy.
     pub async fn mirror_topic(&self, topic: &str, count: i64) {
         self.source.create_topic(topic, 1, &[]).await;
         self.source.write(topic, 0..count).await;
@@ -284,7 +284,7 @@ impl Pair {
         }
     }
 
-    /// Looks again and again until a look succeeds.
+    /// Polls `look` until it succeeds.
     pub async fn until<T>(&self, goal: &str, look: impl AsyncFn() -> Look<T>) -> T {
         match poll(look).await {
             Ok(value) => value,
@@ -349,7 +349,7 @@ impl Pair {
         self.stop_with(|_| {}).await
     }
 
-    /// Gives the offsets of new records in the target.
+    /// Writes records to the target, and returns their offsets.
     pub async fn write_to_target(&self, topic: &str, numbers: Range<i64>) -> Vec<i64> {
         let writing = async { Look::Ok(self.target.write(topic, numbers).await) };
         self.must(&format!("a write to {topic}"), writing).await

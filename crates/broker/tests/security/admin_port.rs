@@ -1,4 +1,4 @@
-//! HTTPS on the admin port, and the proof that a change needs.
+//! HTTPS on the admin port, and the credentials that a change needs.
 
 use crate::tls::{METRICS, PATIENCE};
 use headwater_broker::testing::{TestBroker, TestSecurity};
@@ -8,7 +8,7 @@ use headwater_client::http::Call;
 
 #[tokio::test]
 async fn a_change_needs_the_token_or_a_listed_certificate() {
-    /// The order has reached its handler, which does not know the topic.
+    /// The request has passed the access check, and its handler does not know the topic.
     const PASSED: u16 = 404;
     let security = TestSecurity::new().mutual_tls();
     let broker = TestBroker::start_with(security.settings().chain([

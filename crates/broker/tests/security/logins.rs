@@ -1,4 +1,4 @@
-//! The bytes that a SASL listener takes before a login, and the key sets that a start refuses.
+//! The input that a SASL listener accepts before a login, and the key sets that fail startup.
 
 use headwater_broker::testing::TestBroker;
 use headwater_broker::{Broker, BrokerOptions};
@@ -7,7 +7,7 @@ use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// Long enough for a loaded machine, and shorter than the time after which the broker ends an unfinished frame.
+/// Long enough for a loaded machine, and shorter than the broker's timeout for an unfinished frame.
 const PATIENCE: Duration = Duration::from_secs(25);
 
 const USERS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required \
@@ -38,7 +38,7 @@ fn connect(broker: &TestBroker) -> TcpStream {
     stream
 }
 
-/// Gives `None` if the broker has closed the connection.
+/// Returns `None` if the broker has closed the connection.
 fn receive(mut stream: &TcpStream) -> Option<Vec<u8>> {
     let mut length = [0; 4];
     if let Err(error) = stream.read_exact(&mut length) {

@@ -21,7 +21,7 @@ impl Site {
         }
     }
 
-    /// Writes a new key store, and gives its path.
+    /// Writes a new key store, and returns its path.
     fn issue(&self, file: &str, name: &str) -> String {
         let path = self.folder.path().join(file);
         let issued =
@@ -116,7 +116,7 @@ async fn altered_stores_are_checked_first_and_outlast_a_restart() {
     let second = site.issue("second", "broker");
     alter(&second, true).await.unwrap();
     assert!(site.serves(&broker, &first).await);
-    // The second time only the file is new.
+    // The second time the config is unchanged, and only the file is new.
     for _ in 0..2 {
         alter(&site.issue("second", "broker"), false).await.unwrap();
         assert!(site.serves(&broker, &second).await);

@@ -77,7 +77,7 @@ async fn records_of_all_sizes_pass_from_memory_and_from_files() {
     ] {
         let mut broker = TestBroker::start_with(security.settings().chain([
             ("ssl.enabled.protocols", protocol),
-            // The answers must block.
+            // A small send buffer makes the responses block.
             ("socket.send.buffer.bytes", "32768"),
             ("authorizer.class.name", "org.apache.kafka.metadata.authorizer.StandardAuthorizer"),
             ("super.users", "User:alice"),
@@ -141,7 +141,7 @@ async fn bad_input_is_closed_and_counted_while_others_go_on() {
     let mut nameless =
         connect(&broker, security.settings().filter(|(name, _)| !name.contains("keystore"))).await;
     assert_eq!(until_closed(&mut nameless).await, b"");
-    // The broker counts after its alert, and before it closes the socket.
+    // The broker counts the failure after it sends the alert, and before it closes the socket.
     until_closed(nameless.into_inner().0).await;
 
     let mut huge = connect(&broker, security.settings()).await;

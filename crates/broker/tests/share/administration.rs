@@ -8,7 +8,7 @@ use headwater_protocol::messages::update_features::{FeatureUpdateKey, UpdateFeat
 use headwater_types::ErrorCode;
 use std::time::Duration;
 
-/// Leaves 0 and 1 accepted, and 2 with the member.
+/// Leaves offsets 0 and 1 accepted, and 2 acquired by the member.
 async fn work(site: &Site) -> Member {
     site.produce(0..3).await;
     let mut a = site.join("a").await;
@@ -52,7 +52,7 @@ async fn a_topic_that_was_deleted_begins_anew() {
     let request = DeleteTopicsRequest { topic_names, timeout_ms: TIMEOUT_MS, ..Default::default() };
     site.change(5, &request).await;
     assert_eq!(a.try_acknowledge(&[(2, 2, ACCEPT)]).await, ErrorCode::UnknownTopicId);
-    // The coordinator's tombstone.
+    // Wait for the coordinator's tombstone.
     until(async || site.read(STATE_TOPIC).await, |all| all.iter().any(|one| one.value.is_none()))
         .await;
     site.topic_id = site.create(TOPIC, 1, &[]).await;

@@ -1,4 +1,4 @@
-//! Records reach the members, and come again until they are done.
+//! Records are delivered to the members, and redelivered until they are completed.
 
 use crate::member::{ACCEPT, REJECT, RELEASE, RENEW, VERSION};
 use crate::support::{Site, TIMEOUT_MS, TOPIC, WAIT_MAX, metric, until};

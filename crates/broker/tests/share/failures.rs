@@ -1,11 +1,11 @@
-//! A confirmed acknowledgement outlives its broker.
+//! A confirmed acknowledgement survives the failure of its broker.
 
 use crate::member::{ACCEPT, Member, RELEASE};
 use crate::support::{STATE_TOPIC, Site, TOPIC, until};
 use headwater_types::ErrorCode;
 use std::time::Duration;
 
-/// Leaves 0 and 2 accepted, 1 released, and 3 with the member.
+/// Leaves offsets 0 and 2 accepted, 1 released, and 3 acquired by the member.
 async fn work(site: &Site) -> Member {
     site.produce(0..4).await;
     let mut a = site.join("a").await;
@@ -20,7 +20,7 @@ async fn finish(site: &Site) {
     site.produce(4..5).await;
     let mut b = site.join("b").await;
     let taken = b.take_through(4).await;
-    // The count of offset 3 depends on whether its release was stored.
+    // The delivery count of offset 3 depends on whether its release was stored.
     assert!(matches!(taken[..], [(1, 2), (3, 1 | 2), (4, 1)]), "{taken:?}");
     b.accept_all().await;
     site.until_at(5, 0).await;

@@ -22,7 +22,7 @@ pub type Acks<'a> = &'a [(i64, i64, i8)];
 pub struct Member {
     pub connection: Connection,
     pub id: &'static str,
-    /// Of the session's next request.
+    /// The share session epoch of the next request.
     pub epoch: i32,
     topic_id: TopicId,
     /// The ranges that the last [`Member::take_through`] has acquired.
@@ -50,7 +50,7 @@ impl Member {
         }
     }
 
-    /// Fetches until it has acquired an offset. Gives the offset and delivery count of each acquired record.
+    /// Fetches until it has acquired offset `last`. Returns the offset and delivery count of each acquired record.
     pub async fn take_through(&mut self, last: i64) -> Vec<(i64, i16)> {
         let (began, mut taken) = (Instant::now(), Vec::new());
         self.acquired.clear();
@@ -106,7 +106,7 @@ impl Member {
         assert_eq!(self.try_acknowledge(acks).await, ErrorCode::None, "{acks:?}");
     }
 
-    /// Accepts all that it has taken last, with the markers and gaps.
+    /// Accepts everything that the last `take_through` acquired, including markers and gaps.
     pub async fn accept_all(&mut self) {
         let acks: Vec<_> =
             self.acquired.iter().map(|&(first, last)| (first, last, ACCEPT)).collect();

@@ -29,7 +29,7 @@ pub const WAIT_MAX: Duration = Duration::from_secs(120);
 pub const TIMEOUT_MS: i32 = 120_000;
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// Locks last an hour, so that only a test's clock ends them.
+/// Locks last an hour, so they expire only when a test advances the clock.
 const SETTINGS: [(&str, &str); 11] = [
     ("auto.create.topics.enable", "false"),
     ("broker.heartbeat.interval.ms", "250"),
@@ -44,7 +44,7 @@ const SETTINGS: [(&str, &str); 11] = [
     ("transaction.state.log.num.partitions", "1"),
 ];
 
-/// The errors that end when a leader or coordinator is ready.
+/// The transient errors that occur until a leader or coordinator is ready.
 const PASSING: [ErrorCode; 6] = [
     ErrorCode::CoordinatorLoadInProgress,
     ErrorCode::CoordinatorNotAvailable,
@@ -56,7 +56,7 @@ const PASSING: [ErrorCode; 6] = [
 
 pub type Settings<'a> = &'a [(&'a str, &'a str)];
 
-/// Looks again and again until a look is as wanted, and gives that one.
+/// Polls `look` until `is_wanted` accepts the result, and returns that result.
 pub async fn until<T: Debug>(look: impl AsyncFn() -> T, is_wanted: impl Fn(&T) -> bool) -> T {
     let (began, mut looks) = (Instant::now(), tokio::time::interval(LOOK_EVERY));
     loop {
@@ -125,7 +125,7 @@ impl Site {
         self.connect(leader.unwrap()).await
     }
 
-    /// Asks the leader of a topic, until it is ready.
+    /// Sends a request to a topic's leader, and retries until the leader is ready.
     pub async fn ask<R: Request<Response: Debug>>(
         &self,
         topic: &str,
@@ -138,7 +138,7 @@ impl Site {
         until(call, |response| !PASSING.contains(&error_in::<R>(response, version))).await
     }
 
-    /// The same for a request that has to succeed.
+    /// Like `ask`, for a request that must succeed.
     pub async fn demand<R: Request<Response: Debug>>(
         &self,
         topic: &str,
@@ -150,7 +150,7 @@ impl Site {
         response
     }
 
-    /// Changes the metadata, and waits until all brokers know.
+    /// Changes the metadata, and waits until all brokers have applied the change.
     pub async fn change<R: Request<Response: Debug>>(
         &self,
         version: i16,
@@ -307,7 +307,7 @@ impl Site {
         error_in::<AlterShareGroupOffsetsRequest>(&self.ask(OFFSETS_TOPIC, 0, &request).await, 0)
     }
 
-    /// Waits until the group has this start offset and lag. Gives the leader's view, if there is one.
+    /// Waits until the group has this start offset and lag. Returns the leader's view, if there is one.
     pub async fn until_at(&self, start: i64, lag: i64) -> ShareProgress {
         use describe_share_group_offsets::*;
         let topic = DescribeShareGroupOffsetsRequestTopic {

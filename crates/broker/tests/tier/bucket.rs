@@ -27,13 +27,13 @@ pub enum State {
     Up,
     /// Each call fails.
     Down,
-    /// Each call waits for another state.
+    /// Each call blocks until the state changes.
     Hanging,
     /// The next conditional write of a manifest waits for [`State::Up`].
     FreezingManifest,
-    /// That write waits, and all other calls work.
+    /// The manifest write is blocked, and all other calls work.
     Frozen,
-    /// That write has gone on, and has succeeded or failed.
+    /// The blocked manifest write has resumed, with this result.
     Thawed(Result<(), ErrorKind>),
 }
 

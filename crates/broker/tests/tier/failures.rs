@@ -33,7 +33,7 @@ async fn in_an_outage_local_records_are_served_and_kept() {
         .await;
         bucket.set(State::Up);
     };
-    // A waiting request holds up the later ones of its connection.
+    // Use a second client, because a waiting request blocks later ones on its connection.
     let other = Side::new(broker.bootstrap(), Vec::new());
     let earliest = until("the start", async || other.offset(OffsetSpec::Earliest).await);
     assert_eq!(tokio::join!(earliest, outage).0, Some(0));

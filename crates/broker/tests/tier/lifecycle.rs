@@ -1,4 +1,4 @@
-//! Topics begin and end their tiering, and are restored.
+//! Enabling and disabling tiering, and restoring topics.
 
 use crate::bucket::Bucket;
 use crate::clients::{Pair, Side, broker, same};
@@ -6,7 +6,7 @@ use crate::support::{TIERED, TOPIC, metric, numbered, start, until};
 use headwater_client::admin::{DeleteTopics, OffsetSpec, TopicKey};
 use headwater_operations::tier;
 
-/// The folder of the topic's only tier id.
+/// The key prefix of the topic's only tier id.
 fn folder(bucket: &Bucket) -> String {
     let manifests = bucket.keys("topics/", "manifest.json");
     assert_eq!(manifests.len(), 1, "{manifests:?}");

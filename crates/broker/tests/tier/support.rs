@@ -71,7 +71,8 @@ impl Side {
         Ok(listed.into_values().next().unwrap()?.offset)
     }
 
-    /// Uploads have a low priority and are slow on a busy machine, so this waits as long as the start moves.
+    /// Uploads have a low priority and are slow on a busy machine, so this keeps waiting while the local start offset
+    /// advances.
     pub async fn until_local_start(&self, least: i64) {
         let mut reached = -1;
         while reached < least {
@@ -86,13 +87,14 @@ impl Side {
         }
     }
 
-    /// Writes these numbers at the same offsets, and waits until only the store has all but the last thirty.
+    /// Writes each number at the offset of the same value, and waits until at most the last thirty records are still
+    /// local.
     pub async fn fill(&self, numbers: Range<i64>) {
         assert_eq!(self.write(TOPIC, numbers.clone()).await, Vec::from_iter(numbers.clone()));
         self.until_local_start(numbers.end - 30).await;
     }
 
-    /// The offsets and values from there to the end.
+    /// Reads the offsets and values from `start` to the end.
     pub async fn read(&self, start: StartAt, isolation: &str) -> Look<Vec<(i64, String)>> {
         let settings = [("isolation.level", isolation), ("auto.offset.reset", "none")];
         let mut consumer = Consumer::from_properties(self.with(&settings))?;

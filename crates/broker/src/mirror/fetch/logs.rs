@@ -1,4 +1,4 @@
-//! The fetcher's access to the node's partitions. It reports their progress to the board.
+//! The fetcher's access to the node's partitions. It publishes their progress on the node's mirror status board.
 
 use super::fetcher::{Logs, Wanted};
 use crate::mirror::metrics::lag;
@@ -9,7 +9,7 @@ use headwater_types::{EndOffset, TopicPartition};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The newest measurement is one part in so many of the rate at which a lag shrinks.
+/// The smoothing of the rate at which a lag shrinks: the newest sample has a weight of 1 / `SMOOTHING`.
 const SMOOTHING: f64 = 4.0;
 
 pub(super) struct NodeLogs {
@@ -27,13 +27,13 @@ impl NodeLogs {
         Self { shared, view, out: Outbox::new(), has_appended: false, trends: BTreeMap::new() }
     }
 
-    /// Takes the node's newest view, and says whether it is another one.
+    /// Loads the node's newest view, and returns whether it has changed.
     pub fn take_view(&mut self) -> bool {
         let before = std::mem::replace(&mut self.view, self.shared.node.view());
         !Arc::ptr_eq(&before, &self.view)
     }
 
-    /// The topics of which this broker is to fetch partitions.
+    /// The topics with partitions that this broker must fetch.
     pub fn wanted(&self, mirror: &str) -> Vec<Wanted> {
         let (image, me) = (&self.view.image, self.shared.node.me());
         let topics = image.topics_of_mirror(mirror).filter_map(|entry| {
@@ -86,7 +86,7 @@ impl NodeLogs {
         }
     }
 
-    /// The board's entry with a newer position.
+    /// The partition's published progress, updated to `position`.
     fn progress(&self, key: TopicPartition, position: MirrorPosition) -> MirrorProgress {
         match self.shared.node.mirror_board().progress(key) {
             Some(known) => MirrorProgress { position, ..known },

@@ -26,19 +26,20 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// How often the source's metadata is read while all is well.
+/// The interval of the periodic refresh of the source's metadata.
 const REFRESH_EVERY_MS: u64 = 5_000;
-/// The longest pause between two reads of it while a partition lacks a leader.
+/// The longest backoff between two refreshes while a partition has no leader.
 const REFRESH_PAUSE_MS_MAX: u64 = 1_000;
 /// While a problem lasts, a client of this age is replaced, so that secrets are read again.
 const CLIENT_AGE_MS_MAX: u64 = 5_000;
 /// How often the progress of all partitions is reported.
 const REPORT_EVERY_MS: u64 = 1_000;
-/// The pause after a command that the controller did not carry out.
+/// The backoff after a failed controller command.
 const CHANGE_PAUSE_MS: u64 = 1_000;
-/// The pause after an answer with few records. Each fetch costs a sync, and a busy source answers each one at once.
+/// The pause after a response with few records. Each fetch costs a sync, and a busy source responds to each one at
+/// once.
 const LINGER_MS: u64 = 20;
-/// An answer for a partition with a backlog has more bytes than this, so no pause follows it.
+/// A response for a partition with a backlog is larger than this, so no pause follows it.
 const LINGER_BYTES_MAX: u64 = 768 * 1024;
 const BACKOFF_FIRST: Duration = Duration::from_millis(50);
 const BACKOFF_MAX: Duration = Duration::from_secs(5);
@@ -63,7 +64,7 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: Mirror, mut images: watch::
         };
         shared.interference.until_resumed().await;
         let now_ms = shared.clock.monotonic_ms();
-        // The view comes first, so that nothing is appended to a partition that was just paused.
+        // Update the view first, so that nothing is appended to a partition that was just paused.
         if shell.logs.take_view() {
             shell.follow_view(now_ms);
         }
@@ -75,17 +76,17 @@ pub(super) async fn run(shared: Arc<Shared>, mirror: Mirror, mut images: watch::
     }
 }
 
-/// The end of a call.
+/// The result of a completed call.
 enum Event {
     /// The client has read the metadata of these topics.
     Refreshed(Vec<TopicId>, Result<Client, String>),
-    /// With the id of the cluster at the other end.
+    /// A new connection, with the cluster id that the peer reported.
     Connected(BrokerId, Result<(Connection, String), String>),
     Answered(BrokerId, Asked, Result<Answer, String>),
     Changed(MirrorChange, Result<(), CommandError>),
 }
 
-/// A call that runs once at a time, and pauses after an error.
+/// The retry state of a call that has at most one attempt in flight, and backs off after an error.
 struct Attempts {
     is_running: bool,
     not_before_ms: u64,
@@ -112,7 +113,7 @@ impl Attempts {
     }
 }
 
-/// The way to one leader at the source.
+/// The connection to one leader at the source, and its retry state.
 #[derive(Default)]
 struct Link {
     connection: Option<Connection>,
@@ -132,10 +133,10 @@ struct Shell {
     refreshes: Attempts,
     refresh_due_ms: u64,
     links: BTreeMap<BrokerId, Link>,
-    /// The earliest time for the next command. `None` while one is on its way.
+    /// The earliest time for the next command. `None` while one is in flight.
     change_from_ms: Option<u64>,
     reported_ms: u64,
-    /// The problem that the board shows.
+    /// The problem currently published in the mirror's status.
     problem: Option<String>,
 }
 
@@ -169,7 +170,7 @@ impl Shell {
         }
     }
 
-    /// Begins all calls that are due, and returns the time until the next one is.
+    /// Starts all calls that are due, and returns the ms until the next one is due.
     fn begin_calls(&mut self, now_ms: u64) -> u64 {
         let leaders = self.fetcher.leaders();
         self.links.retain(|id, link| link.attempts.is_running || leaders.contains(id));
@@ -192,7 +193,7 @@ impl Shell {
         wait_ms.min(self.reported_ms + REPORT_EVERY_MS - now_ms)
     }
 
-    /// Reads the source's metadata if that is due. Otherwise it may say how long that takes.
+    /// Starts a refresh of the source's metadata if one is due. Otherwise returns the ms until the next one, if known.
     fn refresh(&mut self, now_ms: u64) -> Option<u64> {
         if self.refreshes.is_running {
             return None;
@@ -226,7 +227,7 @@ impl Shell {
         None
     }
 
-    /// Begins the next call to a leader. If there is none yet, it may say when to look again.
+    /// Starts the next call to a leader. If none is due, returns the ms until the next check, if known.
     fn ask(&mut self, leader: BrokerId, now_ms: u64) -> Option<u64> {
         let client = self.client.as_ref()?;
         let link = self.links.entry(leader).or_default();
@@ -370,7 +371,7 @@ impl Shell {
         Err(reason)
     }
 
-    /// Ends a link's call. After an error the link pauses, and the metadata is read again.
+    /// Completes a call to a leader. After an error the link backs off, and the metadata is refreshed.
     fn link_after<T>(
         &mut self,
         leader: BrokerId,
@@ -390,7 +391,7 @@ impl Shell {
         }
     }
 
-    /// Puts the problem on the board, and logs its beginning and its end.
+    /// Publishes the problem in the mirror's status, and logs when it begins and ends.
     fn show(&mut self, problem: Option<String>) {
         if problem == self.problem {
             return;

@@ -35,12 +35,12 @@ pub(super) struct Wanted {
     set: Configs,
     /// Configs that must have no override.
     inherited: BTreeSet<String>,
-    /// Configs that somebody has set at the source and that we refuse, as `name=value`.
+    /// Configs that were set explicitly at the source and that this cluster rejects, as `name=value`.
     refused: Vec<String>,
 }
 
 impl Wanted {
-    /// `defaults` has the values of a topic without overrides here.
+    /// `defaults` has the config values of a local topic without overrides.
     fn of(
         entries: &[ConfigEntry],
         defaults: &BTreeMap<String, String>,
@@ -98,7 +98,8 @@ fn defaults(layers: Layers<'_>) -> BTreeMap<String, String> {
     all.into_iter().filter_map(|config| Some((config.name, config.value?))).collect()
 }
 
-/// Leaves out the topics whose configs cannot be read. `is_needed` makes that a blocker.
+/// Reads topic configs from the source, and omits topics whose configs cannot be read. With `is_needed`, such a failure
+/// is a blocker.
 pub(super) async fn read(
     pass: &Pass<'_>,
     names: Vec<String>,

@@ -1,4 +1,4 @@
-//! Makes the stopping topics writable, all together, once nothing of them is left at the source.
+//! Makes the stopping topics writable, all together, once everything has been copied from the source.
 
 use super::ends::{self, Ends, Positions, QUIET_MS};
 use super::notes::{Notes, Side};
@@ -23,7 +23,7 @@ pub(super) fn is_under_way(image: &Image, mirror: &Mirror) -> bool {
         || (mirror.state == MirrorState::Stopping && !topics().any(MirrorTopic::is_read_only))
 }
 
-/// The things that a pass has found out before the cut-over.
+/// The state that a pass has gathered before the cut-over.
 pub(super) struct Survey<'a> {
     pub image: &'a Image,
     pub listing: &'a Listing,
@@ -33,23 +33,24 @@ pub(super) struct Survey<'a> {
 
 #[derive(Default)]
 pub(super) struct Cutover {
-    /// The stopping topics that have the fence at the source.
+    /// The stopping topics whose writes an ACL denies at the source.
     fenced: BTreeSet<String>,
-    /// The source's ends, and when they were first seen.
+    /// The source's end offsets, and when they were first seen.
     seen: Option<(Ends, u64)>,
 }
 
 impl Cutover {
-    /// The ends must stand still for the whole time again.
+    /// Restarts the quiet period in which the end offsets must not change.
     pub fn wait_anew(&mut self) {
         self.seen = None;
     }
 
-    /// Denies writes to the stopping topics at the source, if that was asked for. Returns whether it is done.
+    /// Denies writes to the stopping topics at the source, if the user requested that. Returns whether all requested
+    /// fences are in place.
     pub async fn fence(&mut self, pass: &Pass<'_>, image: &Image, notes: &mut Notes) -> bool {
         let resumed = fence::resumed(image, &pass.mirror.name);
         if !resumed.is_empty() {
-            // The source is asked again before the next cut-over.
+            // Check the source's ACLs again before the next cut-over.
             self.fenced.clear();
             fence::remove(pass, &resumed, notes).await;
         }
@@ -63,14 +64,15 @@ impl Cutover {
             return false;
         }
         if is_new {
-            // The source's brokers learn of an ACL a moment later.
+            // A new ACL takes a moment to reach all of the source's brokers.
             self.wait_anew();
         }
         self.fenced = wanted;
         true
     }
 
-    /// Stops the topics if nothing is in the way. Lag and failures get no note, because the leaders report them.
+    /// Stops the topics unless something blocks the cut-over. Lag and failures add no finding here, because the leaders
+    /// report them.
     pub async fn advance(&mut self, pass: &Pass<'_>, survey: &Survey<'_>, notes: &mut Notes) {
         let topics = stopping(survey.image, &pass.mirror.name);
         let (mut ends, mut is_ready) = (Ends::new(), true);
@@ -102,7 +104,7 @@ impl Cutover {
     }
 }
 
-/// Copies everything a last time, and returns whether the source still has these ends.
+/// Copies everything one last time, and returns whether the source still has these end offsets.
 async fn confirm(pass: &Pass<'_>, topics: &[MirrorTopic], ends: &Ends, notes: &mut Notes) -> bool {
     pass.copy_settings(topics, notes).await;
     let groups = offsets::copy(pass, topics, ends, true, notes).await;

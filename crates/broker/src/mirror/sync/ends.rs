@@ -9,10 +9,10 @@ use headwater_metadata::extension::MirrorTopic;
 use headwater_protocol::extension::mirror::finding;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A topic has no producer once its ends have stood still for so long.
+/// A topic counts as having no producer once its end offsets are unchanged for this long.
 pub(super) const QUIET_MS: u64 = 500;
 
-/// The end offsets of topics, by name and partition. It holds only topics whose partitions have all answered.
+/// The end offsets of topics, by name and partition. A topic is included only if all its partitions returned an offset.
 pub(super) type Ends = BTreeMap<String, Vec<i64>>;
 
 pub(super) fn sum(ends: &[i64]) -> i64 {
@@ -46,7 +46,7 @@ pub(super) async fn read(
     (ends.collect(), error)
 }
 
-/// The ends of the topics that are being copied.
+/// The end offsets of the topics that are being copied.
 #[derive(Default)]
 pub(super) struct Positions {
     pub source: Ends,
@@ -73,7 +73,7 @@ impl Positions {
         });
         let mut counts: Vec<_> = counts.collect();
         let (local, error) = read(pass.local, &counts, false).await;
-        // A partition without a leader is not waited for twice.
+        // Skip topics whose first read failed, to avoid waiting twice for a leaderless partition.
         counts.retain(|(name, _)| local.contains_key(name));
         let (stable, later_error) = read(pass.local, &counts, true).await;
         if let Some(error) = error.or(later_error) {
@@ -89,7 +89,7 @@ impl Positions {
         Self { source, local, stable }
     }
 
-    /// The source's ends, if the copy has the same partitions, all their records and no open transaction.
+    /// The source's end offsets, if the copy has the same partitions, all their records and no open transaction.
     pub fn reached(&self, topic: &str) -> Option<&[i64]> {
         let ends = self.source.get(topic)?;
         let is_equal = self.local.get(topic) == Some(ends) && self.stable.get(topic) == Some(ends);
@@ -97,7 +97,7 @@ impl Positions {
     }
 }
 
-/// For each topic, the sum of the source's ends and when it last changed.
+/// For each topic, the sum of the source's end offsets and when it last changed.
 #[derive(Default)]
 pub(super) struct Growth(BTreeMap<String, (i64, Option<u64>)>);
 
@@ -122,12 +122,12 @@ pub(super) fn note_producer(topic: &str, notes: &mut Notes) {
     notes.block(finding::ACTIVE_PRODUCER, topic, text);
 }
 
-/// Whether a topic has stopped at known ends.
+/// Whether a topic has been cut over at known end offsets.
 pub(super) fn is_watched(topic: &MirrorTopic) -> bool {
     !topic.is_read_only() && topic.end_sum >= 0
 }
 
-/// The topics whose forgotten producers are in the log.
+/// The topics for which a warning was already logged that a producer still writes to the source after the cut-over.
 #[derive(Default)]
 pub(super) struct Forgotten(BTreeSet<String>);
 

@@ -1,6 +1,7 @@
-//! Denies writes to the stopping topics at the source, and allows them again if the cut-over is called off.
+//! Denies writes to the stopping topics at the source, and allows them again if the cut-over is cancelled.
 //!
-//! A fence is marked in the metadata before it is created. One that an operator has created is never removed.
+//! The mirror marks each fence (a deny ACL) in our metadata before it creates it. It never removes an ACL that an
+//! operator created.
 
 use super::Pass;
 use super::notes::{Notes, Side};
@@ -14,7 +15,7 @@ use headwater_security::acl::{
 };
 use std::collections::BTreeSet;
 
-/// The key of a mark is this and the topic's name. It is stored, so it must not change.
+/// A mark's key is this prefix plus the topic's name. It is stored, so it must not change.
 const MARK_PREFIX: &str = "fence:";
 
 /// The ACL that stops the producers of a topic.
@@ -26,7 +27,8 @@ fn is_fence(other: &Acl) -> bool {
     acl(other.resource().name).is_ok_and(|fence| fence == *other)
 }
 
-/// Removes the fences of this cluster's mirrors from the source's ACLs. Any other such ACL is the source's own, and gets a note.
+/// Filters the fences of this cluster's mirrors out of the source's ACL list. Any other ACL of that form is the
+/// source's own, and is reported as a finding.
 pub(super) fn leave_out(pass: &Pass<'_>, acls: &mut Vec<Acl>, notes: &mut Notes) {
     let image = pass.image();
     let mirrors =
@@ -57,7 +59,7 @@ pub(super) fn leave_out(pass: &Pass<'_>, acls: &mut Vec<Acl>, notes: &mut Notes)
     });
 }
 
-/// Notes each fence in this cluster that is on a topic of the mirror, or that the mirror has copied.
+/// Reports each fence in this cluster that is on one of the mirror's topics, or that the mirror has copied.
 pub(super) fn note_local(image: &Image, mirror: &Mirror, notes: &mut Notes) {
     let of_everyone = image.acls().iter().filter(|one| one.fields().principal == EVERYONE);
     let fences: Vec<&Acl> = of_everyone.filter(|one| is_fence(one)).collect();
@@ -92,7 +94,7 @@ fn has_acl(acls: &Acls, topic: &str) -> bool {
     acls.matching(&filter).next().is_some()
 }
 
-/// Fences these topics, and returns whether that is done.
+/// Fences these topics, and returns whether that succeeded.
 ///
 /// A fence is never a topic's first ACL. With `allow.everyone.if.no.acl.found` it would deny reads too. Without that
 /// setting only super users can write to such a topic, and no ACL stops them.
@@ -133,7 +135,8 @@ pub(super) async fn create(pass: &Pass<'_>, topics: &[&str], notes: &mut Notes) 
     error.is_none()
 }
 
-/// The topics with a fence of this mirror that have been resumed. A paused one keeps it, because a forced stop pauses first.
+/// The topics that this mirror has fenced and that have since been resumed. A paused topic keeps its fence, because a
+/// forced stop pauses first.
 pub(super) fn resumed<'a>(image: &'a Image, mirror: &str) -> Vec<&'a str> {
     let marked = image.mirror_marks(mirror).filter_map(|key| key.strip_prefix(MARK_PREFIX));
     let is_resumed =
@@ -152,7 +155,7 @@ pub(super) async fn remove(pass: &Pass<'_>, topics: &[&str], notes: &mut Notes) 
     }
 }
 
-/// Returns whether it is done.
+/// Sets or clears the fence marks of these topics. Returns whether that succeeded.
 async fn mark(pass: &Pass<'_>, topics: &[&str], is_set: bool, notes: &mut Notes) -> bool {
     for names in topics.chunks(ITEMS_PER_COMMAND_MAX) {
         let keys = names.iter().map(|name| format!("{MARK_PREFIX}{name}")).collect();

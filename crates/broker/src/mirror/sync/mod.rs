@@ -1,7 +1,7 @@
 //! Copies everything but records: topics, configs, offsets, ACLs and quotas. It also finishes a cut-over.
 //!
-//! One broker does this for a mirror, in passes. Each pass compares both clusters anew, so another broker can take over
-//! at any time. A step that fails leaves a note, and the others go on.
+//! One broker does this for a mirror, in passes. Each pass compares both clusters from scratch, so another broker can
+//! take over at any time. A failed step records a finding, and the other steps continue.
 
 mod configs;
 mod cutover;
@@ -79,7 +79,7 @@ fn states(image: &Image, name: &str) -> (Option<Mirror>, Vec<(TopicId, MirrorSta
     (image.mirror(name).cloned(), topics.collect())
 }
 
-/// The things that all steps of a pass use.
+/// The context that all steps of a pass share.
 struct Pass<'a> {
     shared: &'a Arc<Shared>,
     mirror: &'a Mirror,
@@ -117,14 +117,14 @@ impl Pass<'_> {
 #[derive(Default)]
 struct Task {
     config: Option<(MirrorSettings, Config)>,
-    /// For the source, and for our own cluster.
+    /// The admin clients for the source and for our own cluster.
     clients: Option<(AdminClient, AdminClient)>,
     growth: Growth,
     forgotten: Forgotten,
     cutover: Cutover,
-    /// The name conflicts when the source was last read, so that a failover can name them.
+    /// The topic name conflicts from the last read of the source, so that a failover can report them.
     conflicts: Vec<String>,
-    /// The notes of the steps that a pass may skip, and when those ran.
+    /// The findings of the steps that a pass may skip, and when those steps last ran.
     settings_notes: Notes,
     settings_ms: Option<u64>,
     logged: BTreeSet<(&'static str, String)>,
@@ -175,7 +175,8 @@ impl Task {
             None => (connect(shared, &mirror.settings)?, connect_locally(shared)?),
         };
         let found = cluster_id(&source).await;
-        // After any other error the next pass builds new clients, and so reads the secrets again.
+        // Keep the clients if the source is the expected cluster or is unreachable. Otherwise the next pass builds new
+        // ones, which rereads the secrets.
         if found
             .as_ref()
             .map_or_else(AdminError::is_unreachable, |id| *id == mirror.source_cluster_id)
@@ -228,7 +229,7 @@ async fn cluster_id(source: &AdminClient) -> Result<String, AdminError> {
     Ok(cluster.cluster_id.unwrap_or_default())
 }
 
-/// Separates the answers of a call from its first error.
+/// Splits a call's outcomes into the successful values and the first error.
 fn answers<K: Ord, V>(outcomes: Outcomes<K, V>) -> (BTreeMap<K, V>, Option<AdminError>) {
     let (mut values, mut first) = (BTreeMap::new(), None);
     for (key, outcome) in outcomes {

@@ -37,7 +37,7 @@ impl Notes {
         self.add(kind, subject, message, true);
     }
 
-    /// Notes a failed call. `action` follows the word "Cannot".
+    /// Records a failed call. The message begins with "Cannot" and `action`.
     pub fn failed(&mut self, side: Side, action: &str, error: &AdminError, is_blocker: bool) {
         let is_denied = matches!(
             error.error_code(),
@@ -77,7 +77,7 @@ impl Notes {
 
     pub fn finish(self) -> Vec<MirrorNote> {
         let mut notes = Vec::new();
-        // The number of notes, and whether one that is left out is a blocker.
+        // For each kind, the number of notes and whether an omitted one is a blocker.
         let mut kinds: BTreeMap<&'static str, (usize, bool)> = BTreeMap::new();
         for ((kind, subject, message), is_blocker) in self.0 {
             let (count, hides_blocker) = kinds.entry(kind).or_default();
@@ -99,7 +99,7 @@ impl Notes {
     }
 }
 
-/// Names the permission that a refused call needs. Kafka's own message is a dump of the request.
+/// Names the permission that a denied call needs. Kafka's own message is a dump of the request.
 fn missing_permission(error: &AdminError) -> Option<String> {
     let AdminError::Refused(refusal) = error else { return None };
     let operation = match refusal.api {

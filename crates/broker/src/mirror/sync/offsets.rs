@@ -15,7 +15,7 @@ use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
 
-/// A request is about one group, and so many are under way at a time.
+/// The maximum number of in-flight requests. Each request covers one group.
 pub(super) const GROUPS_AT_ONCE_MAX: usize = 64;
 
 /// The result of copying offsets.
@@ -63,9 +63,9 @@ pub(super) struct Group {
     offsets: GroupOffsets,
 }
 
-/// Gives the groups with committed offsets, and the share groups.
+/// Returns the source's groups with committed offsets, and its share groups.
 ///
-/// With `require_stable` it waits for offsets in open transactions. Without, it reads those that were committed before.
+/// With `require_stable` it waits for offsets in open transactions. Otherwise it reads the last committed offsets.
 pub(super) async fn read_source(
     pass: &Pass<'_>,
     require_stable: bool,
@@ -74,7 +74,7 @@ pub(super) async fn read_source(
 ) -> (BTreeMap<String, Group>, Vec<GroupListing>) {
     let (listed, error) = list(pass.source).await;
     copied.check(Side::Source, "list groups", error, notes);
-    // Members are looked for first. A group without any has made its last commit.
+    // Check for members before reading offsets, because a group without members has made its last commit.
     let (mut has_members, mut unknown, mut shares) = (BTreeMap::new(), Vec::new(), Vec::new());
     for one in listed.into_iter().filter(|one| pass.config.includes_group(&one.group)) {
         if one.kind == GroupType::Share {

@@ -1,4 +1,4 @@
-//! Looks at a source before a mirror is created or altered. It changes nothing.
+//! Checks a source before a mirror is created or altered. It changes nothing.
 
 use super::notes::{Notes, Side};
 use super::offsets::{self, Copied};
@@ -21,12 +21,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The first version of Metadata that tells the authorized operations.
+/// The first version of Metadata that returns the authorized operations.
 const OPERATIONS_VERSION: i16 = 8;
 /// The replication factor of a cluster that sets none and has enough brokers.
 const USUAL_REPLICAS: usize = 3;
 
-/// Clients would retry a code such as BROKER_NOT_AVAILABLE.
+/// Uses INVALID_CONFIG, because clients would retry a code such as BROKER_NOT_AVAILABLE.
 fn unusable(reason: String) -> CommandError {
     CommandError::new(ErrorCode::InvalidConfig, reason)
 }
@@ -96,7 +96,8 @@ pub(in crate::mirror) async fn probe(
     Ok(MirrorProbed { source_cluster_id, topics: topics.collect(), notes: notes.finish() })
 }
 
-/// Kafka before 2.3 cannot tell. Then the first fetch reports a missing permission.
+/// Checks the READ permission on these topics. Kafka before 2.3 cannot report it, so there only the first fetch reveals
+/// a missing permission.
 async fn check_reading(pass: &Pass<'_>, names: Vec<String>, notes: &mut Notes) {
     let mut request = metadata_request(&MetadataRequestFor::Topics(names), OPERATIONS_VERSION);
     request.include_topic_authorized_operations = true;
@@ -117,7 +118,8 @@ async fn check_reading(pass: &Pass<'_>, names: Vec<String>, notes: &mut Notes) {
     }
 }
 
-/// The principal is only known for a listener without security. For any other, each super user may be it.
+/// Warns if the brokers' principal is not a super user. The principal is known only for a PLAINTEXT listener. For any
+/// other listener, any super user may be the brokers'.
 fn check_own_principal(pass: &Pass<'_>, notes: &mut Notes) {
     let server = pass.shared.node.server();
     let is_anonymous = server.listeners.iter().any(|listener| {

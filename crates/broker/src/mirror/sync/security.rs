@@ -1,6 +1,7 @@
 //! Copies ACLs and quotas, and lists the SCRAM users that we lack.
 //!
-//! An entry is marked in the metadata before it is created. Only marked entries are ever changed or deleted.
+//! The mirror marks an entry as its own in the metadata before it creates it. It only ever changes or deletes marked
+//! entries.
 
 use super::notes::{Notes, Side};
 use super::{Pass, fence};
@@ -133,7 +134,7 @@ pub(super) async fn read_quotas(pass: &Pass<'_>, notes: &mut Notes) -> Option<En
     Some(quotas)
 }
 
-/// The entity as our metadata stores it, if it can.
+/// Converts the entity to our metadata's form, if that can represent it.
 fn own_entity(entity: &admin::QuotaEntity) -> Option<QuotaEntity> {
     let mut own = QuotaEntity::default();
     for (kind, name) in entity.parts() {
@@ -210,7 +211,7 @@ async fn apply<T: Clone + PartialEq>(
     for keys in plan.mark.chunks(ITEMS_PER_COMMAND_MAX) {
         execute(pass, mark(keys, true)).await?;
     }
-    // An entry that is refused must not keep the others from being created or revoked.
+    // A rejected entry must not keep the others from being created or revoked.
     let mut outcome = Ok(());
     for entries in plan.put.chunks(ITEMS_PER_COMMAND_MAX) {
         outcome = outcome.and(execute(pass, command(entries, true)).await);
@@ -229,7 +230,8 @@ async fn execute(pass: &Pass<'_>, command: Extension) -> Result<(), CommandError
     Reply::items(reply).unwrap_or_default().into_iter().collect()
 }
 
-/// Kafka gives out no credentials, so an operator must create these users.
+/// Reports the source's SCRAM users that are missing here. Kafka does not reveal credentials, so an operator must
+/// create them.
 pub(super) async fn check_users(pass: &Pass<'_>, notes: &mut Notes) {
     let users = listed(pass.source.describe_scram_users().await, "list SCRAM users", notes);
     let image = pass.image();

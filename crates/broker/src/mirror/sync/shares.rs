@@ -1,4 +1,5 @@
-//! Copies the start offsets of share groups. Records above the start that were done at the source are delivered again.
+//! Copies the start offsets of share groups. Records above the start offset are delivered again, even if they were
+//! completed at the source.
 
 use super::ends::Ends;
 use super::notes::{Notes, Side};
@@ -13,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type Offsets = BTreeMap<PartitionKey, ShareOffset>;
 
-/// Copies the offsets of these groups of the source in these topics. `ends` has our high watermarks.
+/// Copies the start offsets that the source's `listed` groups have in `topics`. `ends` has our high watermarks.
 pub(super) async fn copy(
     pass: &Pass<'_>,
     listed: &[GroupListing],
@@ -84,7 +85,8 @@ fn was_fetched(offset: &ShareOffset) -> bool {
     offset.leader_epoch.is_some()
 }
 
-/// The start offsets to set. An equal one is set after local fetches, because the records that were done here may be gone.
+/// The start offsets to set. After local fetches even an unchanged offset is set again, because the records that were
+/// completed here may be gone.
 fn changes(source: Offsets, ours: &Offsets, ends: &Ends) -> BTreeMap<PartitionKey, i64> {
     let changed = source.into_iter().filter_map(|(key, offset)| {
         let start = offset.start?.min(end_of(ends, &key)?);

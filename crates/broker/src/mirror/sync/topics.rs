@@ -30,7 +30,7 @@ pub(super) fn original<'a>(entry: &MirrorTopic, listing: &'a Listing) -> Option<
     listing.get(&entry.name).filter(|topic| is_original(entry, topic))
 }
 
-/// A source may get topic ids by an upgrade.
+/// A zero id matches any id, because a source may gain topic ids in an upgrade.
 fn is_original(entry: &MirrorTopic, topic: &TopicListing) -> bool {
     topic.id == entry.source_id || topic.id.is_zero() || entry.source_id.is_zero()
 }
@@ -53,7 +53,7 @@ pub(super) enum Need {
     Copy,
     /// More partitions for the copy with this source id.
     Partitions(TopicId),
-    /// Another topic has its name.
+    /// A different local topic has the same name.
     Conflict,
 }
 
@@ -178,7 +178,8 @@ async fn describe(
         let (source_id, configs) = match (needs.get(&name), configs.get(&name)) {
             (Some(Need::Partitions(id)), _) if id.is_zero() || *id == topic.id => (*id, Vec::new()),
             (Some(Need::Copy), Some(wanted)) => (topic.id, wanted.for_new_topic()),
-            // With our defaults, retention could delete the copied records.
+            // Never create a copy without the source's configs, because our default retention could delete the copied
+            // records.
             _ => continue,
         };
         let highest = topic.partitions.iter().filter_map(|one| one.leader_epoch).max();

@@ -1,4 +1,4 @@
-//! Acts on the source's answers: appends, backs off, asks for a higher epoch, or fails a partition.
+//! Handles the source's responses: appends, backs off, requests a higher epoch, or fails a partition.
 
 use super::{
     Answer, Asked, Fetcher, Gap, Logs, Need, PAUSE_MS_FIRST, PROOFS, Partition, QUIET_ERRORS_MAX,
@@ -18,17 +18,17 @@ use headwater_types::{
 };
 use std::collections::BTreeMap;
 
-/// One partition while its answer is handled.
+/// The context for handling one partition of a response.
 struct Answered<'a, L> {
     key: TopicPartition,
-    /// The position that was asked about.
+    /// The log position that the request was built from.
     at: MirrorPosition,
     state: &'a mut Partition,
     logs: &'a mut L,
     now_ms: u64,
 }
 
-/// The facts about a whole response to a fetch.
+/// Properties of a Fetch response as a whole.
 #[derive(Clone, Copy)]
 struct Whole {
     need: Need,
@@ -38,7 +38,7 @@ struct Whole {
 }
 
 impl Fetcher {
-    /// Acts on an answer, and returns the bytes of its records.
+    /// Handles a response, and returns the size of its records in bytes.
     pub fn answered(
         &mut self,
         asked: &Asked,
@@ -69,7 +69,7 @@ impl Fetcher {
         0
     }
 
-    /// `None` if the answer is of no use: the partition is not wanted, has failed, or has another leader by now.
+    /// Returns `None` if the response is stale: the partition is no longer fetched, has failed, or has a new leader.
     fn find<'a, L>(
         &'a mut self,
         asked: &Asked,
@@ -147,7 +147,7 @@ impl Fetcher {
                 Some(end) => {
                     one.state.is_validated = true;
                     let (epoch, end) = (LeaderEpoch(end.leader_epoch), EndOffset(end.end_offset));
-                    // An undefined answer proves nothing.
+                    // An undefined epoch or end offset proves no divergence.
                     let is_defined = epoch.0 >= 0 && end.0 >= 0;
                     if is_defined && (end < one.at.log_end || epoch < one.at.latest_epoch) {
                         one.diverged(end);
@@ -196,7 +196,7 @@ impl<L: Logs> Answered<'_, L> {
         if !self.append(fetched) {
             return;
         }
-        // No other partition has taken its room in the response, and no quota has.
+        // Neither another partition nor a quota can have crowded this partition out of the response.
         let had_room = bytes == whole.bytes && !whole.is_throttled;
         if self.at.log_end > from {
             self.state.served_turn = whole.turn;
@@ -228,13 +228,13 @@ impl<L: Logs> Answered<'_, L> {
                 format!("the source sends no batch at offset {from}, but ends at {source_end}");
             return self.state.back_off(problem, self.now_ms);
         } else if source_end < from {
-            // A new leader's high watermark may lag, and until then Kafka answers without waiting.
+            // A new leader's high watermark may lag. Until it catches up, Kafka responds without waiting, so back off.
             self.state.not_before_ms = self.now_ms + PAUSE_MS_FIRST;
         }
         (self.state.errors, self.state.problem) = (0, None);
     }
 
-    /// Appends, and moves `at` on. After an error it returns `false`.
+    /// Appends the records and advances `at`. Returns `false` on an error.
     fn append(&mut self, fetched: MirrorFetched) -> bool {
         let state = &mut *self.state;
         (state.heard_ms, state.source_end) = (self.now_ms, fetched.source_end);
@@ -280,7 +280,7 @@ impl<L: Logs> Answered<'_, L> {
         }
     }
 
-    /// The source has refused our offset, and has named its range since.
+    /// Handles OFFSET_OUT_OF_RANGE, once the source has reported its start and end offsets.
     fn out_of_range(&mut self, source_start: Offset, source_end: EndOffset) {
         if source_start.as_end() > self.at.log_end {
             let records = Bytes::new();

@@ -1,7 +1,7 @@
-//! The decisions of one mirror's fetching. It has no connection and no clock, and reaches the logs through [`Logs`].
+//! The core of one mirror's fetcher. It has no connection and no clock, and accesses the logs through [`Logs`].
 //!
-//! This file follows the metadata of both clusters. `requests.rs` chooses the next call to a leader, and `answers.rs` acts on
-//! its answer. All ids are local unless their name says otherwise.
+//! This file follows the metadata of both clusters. `requests.rs` chooses the next request to a leader, and
+//! `answers.rs` handles the response. All ids are local unless their name says otherwise.
 
 mod answers;
 mod requests;
@@ -28,18 +28,18 @@ use std::time::Duration;
 /// How long a fetch waits for records. Any change takes effect within this time.
 const WAIT_MS_MAX: u64 = 500;
 pub(super) const WAIT_MAX: Duration = Duration::from_millis(WAIT_MS_MAX);
-/// How long it waits while another partition is about to have its turn.
+/// How long a fetch waits when another partition will soon need a request.
 const WAIT_MS_MIN: u64 = 10;
-/// A partition's pause after an error. It doubles with each further one.
+/// A partition's backoff after its first error. It doubles with each further error.
 const PAUSE_MS_FIRST: u64 = 50;
 const PAUSE_MS_MAX: u64 = 5_000;
-/// After so many errors in a row the operator is told.
+/// After this many consecutive errors, the problem is reported to the operator.
 const QUIET_ERRORS_MAX: u32 = 5;
-/// So many answers in a row prove a missing topic, a truncation, a gap or a stale epoch.
+/// This many consecutive responses confirm a missing topic, a truncation, a gap or a stale epoch.
 const PROOFS: u32 = 3;
 /// A topic must also be missing for this long, because a broker's metadata may lag.
 const MISSING_MS_MIN: u64 = 5_000;
-/// The partitions of one command, unless a single topic has more.
+/// The most partitions in one command, unless a single topic has more.
 const CHANGED_PARTITIONS_MAX: usize = 5_000;
 
 /// The local logs.
@@ -51,32 +51,32 @@ pub(super) trait Logs {
         at: &MirrorPosition,
         fetched: MirrorFetched,
     ) -> Result<MirrorPosition, MirrorError>;
-    /// Whether the log has only placeholders from there on.
+    /// Whether the log has only placeholder batches from offset `from` on.
     fn is_gap(&self, key: TopicPartition, from: EndOffset) -> bool;
 }
 
-/// A topic of which this broker is to fetch partitions.
+/// A topic with partitions that this broker must fetch.
 pub(super) struct Wanted {
     pub id: TopicId,
     pub name: String,
     pub source_id: TopicId,
     pub partition_count: usize,
-    /// Those partitions, with our leader epochs.
+    /// The partitions to fetch, with our leader epochs.
     pub led: Vec<(PartitionIndex, LeaderEpoch)>,
 }
 
 pub(super) enum Next {
     Send(Call, Asked),
-    /// Nothing is to be asked for so many ms.
+    /// There is nothing to send for this many ms.
     Wait(u64),
 }
 
 #[derive(Debug)]
 pub(super) enum Call {
-    /// With its version.
+    /// A Fetch request and its version.
     Fetch(Box<FetchRequest>, i16),
     Epochs(OffsetForLeaderEpochRequest),
-    /// One request cannot name a partition twice.
+    /// Two ListOffsets requests, because one request cannot name a partition twice.
     Range {
         earliest: ListOffsetsRequest,
         latest: ListOffsetsRequest,
@@ -99,9 +99,9 @@ pub(super) struct Asked {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Need {
     Records,
-    /// A fetch of only those partitions that seem to end in a gap.
+    /// A fetch of only those partitions whose source log seems to end in an offset gap.
     GapProof,
-    /// The same without any other partition.
+    /// Like `GapProof`, for this partition alone.
     GapProofOf(TopicPartition),
     EpochEnd,
     Range,
@@ -118,9 +118,9 @@ struct Topic {
     name: Str,
     source_id: TopicId,
     partition_count: usize,
-    /// How many answers in a row have lacked it or some of its partitions, and since when.
+    /// How many consecutive Metadata responses lacked the topic or some of its partitions, and since when.
     missing: Option<(u32, u64)>,
-    /// A failure that the metadata does not have yet.
+    /// A failure that is not yet recorded in our metadata.
     failure: Option<String>,
 }
 
@@ -130,7 +130,7 @@ struct Gap {
     from: EndOffset,
     to: EndOffset,
     proofs: u32,
-    /// The source sends old batches for it, so it is fetched alone.
+    /// Whether the partition is fetched alone, because the source returns old batches for it.
     is_alone: bool,
 }
 
@@ -138,36 +138,36 @@ struct Gap {
 struct Partition {
     our_epoch: LeaderEpoch,
     leader: Option<Leader>,
-    /// It is not fetched before the source's metadata is read again.
+    /// Whether fetching waits for the next refresh of the source's metadata.
     awaits_metadata: bool,
     not_before_ms: u64,
     /// Errors since the last good fetch.
     errors: u32,
     problem: Option<String>,
     heard_ms: u64,
-    /// The numbers of its last call, and of the last one that brought it records.
+    /// The sequence numbers of the partition's last call, and of the last call that returned records for it.
     asked_turn: u64,
     served_turn: u64,
-    /// The log ends before the last two appends, the older one first.
+    /// The log end offsets before the last two appends, the older one first.
     earlier_ends: [EndOffset; 2],
     source_end: EndOffset,
     /// Whether OffsetForLeaderEpoch has confirmed our log under this leader.
     is_validated: bool,
-    /// How often this leader has refused the epoch from the source's metadata as too old.
+    /// How many times this leader has rejected the epoch from the source's metadata with FENCED_LEADER_EPOCH.
     fences: u32,
-    /// At this log end our last epoch is only that of placeholders, so it is not sent.
+    /// At this log end offset, our last epoch comes only from placeholder batches, so requests omit it.
     unsure_epoch_at: Option<EndOffset>,
     is_out_of_range: bool,
-    /// How often in a row our log end was beyond the source's log.
+    /// How many consecutive times our log end was beyond the source's log.
     truncation_proofs: u32,
     gap: Option<Gap>,
-    /// Changes that the metadata does not have yet.
+    /// Changes that are not yet recorded in our metadata.
     needed_epoch: Option<LeaderEpoch>,
     failure: Option<String>,
 }
 
 impl Partition {
-    /// Forgets all that held only under the last leader of either side.
+    /// Resets the state that a leader change in either cluster invalidates.
     fn begin_anew(&mut self) {
         (self.not_before_ms, self.truncation_proofs, self.fences) = (0, 0, 0);
         (self.is_validated, self.is_out_of_range) = (false, false);
@@ -183,7 +183,7 @@ impl Partition {
         }
     }
 
-    /// The source has answered with an error code.
+    /// Handles an error code from the source.
     fn refused(&mut self, code: i16, now_ms: u64) {
         let known = ErrorCode::from_code(code);
         if known == Some(ErrorCode::TopicAuthorizationFailed) {
@@ -204,14 +204,14 @@ pub(super) struct Fetcher {
     by_name: BTreeMap<String, TopicId>,
     by_source_id: BTreeMap<TopicId, TopicId>,
     partitions: BTreeMap<TopicPartition, Partition>,
-    /// The number of the last call.
+    /// The sequence number of the last call.
     turn: u64,
-    /// Whether a connection has failed since the last metadata.
+    /// Whether a connection has failed since the last metadata refresh.
     has_doubts: bool,
 }
 
 impl Fetcher {
-    /// Follows our own metadata, and says whether a partition is new.
+    /// Sets the partitions to fetch from our own metadata. Returns whether any of them is new.
     pub fn set_wanted(&mut self, wanted: Vec<Wanted>, now_ms: u64) -> bool {
         let mut old = std::mem::take(self);
         (self.turn, self.has_doubts) = (old.turn, old.has_doubts);
@@ -266,17 +266,17 @@ impl Fetcher {
             || self.partitions.values().any(|one| one.leader.is_none() || one.awaits_metadata)
     }
 
-    /// A connection has failed, so its broker may lead no more.
+    /// Requests a metadata refresh after a connection has failed, because its broker may no longer lead.
     pub fn doubt(&mut self) {
         self.has_doubts = true;
     }
 
-    /// The last good fetch of the partition that has waited longest.
+    /// The time of the last successful fetch of the partition that has waited longest.
     pub fn heard_ms(&self) -> Option<u64> {
         self.partitions.values().map(|one| one.heard_ms).min()
     }
 
-    /// One of the lasting reasons why a partition is not copied.
+    /// A persistent problem that keeps some partition from being copied.
     pub fn problem(&self) -> Option<String> {
         self.partitions.iter().find_map(|(key, state)| {
             let problem = state.problem.as_ref()?;
@@ -284,7 +284,7 @@ impl Fetcher {
         })
     }
 
-    /// Follows the source's metadata. The client's picture is fresh only for the topics that it was asked about.
+    /// Applies the source's metadata. The client's cache is fresh only for the topics in `asked`.
     pub fn learn(&mut self, asked: &[TopicId], cluster: &Cluster, now_ms: u64) {
         self.has_doubts = false;
         for &id in asked {
@@ -343,8 +343,8 @@ impl Fetcher {
         }
     }
 
-    /// One command for all failures, or else for all epochs. Failures come again until they are stored. An epoch comes
-    /// again with the next metadata or batch that needs it.
+    /// Returns one command for all failures, or else for all epoch bumps. Failures are returned until they are stored.
+    /// An epoch bump is returned again when the next metadata or batch needs it.
     pub fn next_change(&mut self) -> Option<MirrorChange> {
         let of_topics = self.topics.iter().filter_map(|(&topic, state)| {
             let key = TopicPartition { topic, partition: MirrorTopic::ALL_PARTITIONS };
@@ -373,7 +373,7 @@ impl Fetcher {
         (!epochs.is_empty()).then_some(MirrorChange::RaiseEpochs(epochs))
     }
 
-    /// The metadata has this failure. If the partition is wanted all the same, it was resumed.
+    /// Clears a failure that our metadata now records. If the partition is still wanted, it has been resumed.
     pub fn failure_stored(&mut self, key: TopicPartition) {
         if let Some(state) = self.partitions.get_mut(&key) {
             (state.failure, state.leader) = (None, None);

@@ -27,7 +27,7 @@ const CONSUMER: i32 = -1;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 
-/// A partition that can be asked for now.
+/// A partition that can be included in a request now.
 struct Ready {
     key: TopicPartition,
     at: MirrorPosition,
@@ -40,7 +40,8 @@ struct Ready {
 }
 
 impl Fetcher {
-    /// The next call to a leader whose newest Fetch has this version. A fetch asks for `bytes_max` at most.
+    /// Chooses the next call to a leader whose highest Fetch version is `version`. A fetch requests at most
+    /// `bytes_max`.
     pub fn next_call(
         &mut self,
         leader: BrokerId,
@@ -80,7 +81,7 @@ impl Fetcher {
                 earliest: self.offsets_request(&ready, EARLIEST),
                 latest: self.offsets_request(&ready, LATEST),
             },
-            // A small limit could cut off the new batch behind an old one.
+            // A small limit could cut off a new batch that follows an old one.
             Need::GapProofOf(_) => self.fetch(&ready, version, RESPONSE_BYTES_MAX, wait_ms),
             Need::Records | Need::GapProof => {
                 // The source fills the response in order, so the partitions that it has just served go last.

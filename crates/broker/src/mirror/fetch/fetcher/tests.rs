@@ -1,4 +1,4 @@
-//! Scripts of answers against logs in memory. Each byte of records stands for one offset.
+//! Tests with scripted responses and in-memory logs. Each byte of records stands for one offset.
 
 use super::*;
 use bytes::Bytes;
