@@ -8,8 +8,8 @@
 //! simulation run the same code. The feature `net` adds tokio's sockets and timers. Producers and consumers share
 //! the serializers in [`typed`], and [`metrics`].
 //!
-//! Start reading at `core/mod.rs`, then `calls/mod.rs`. The crate does not know records and groups as producers and
-//! consumers see them.
+//! Start reading at `core/mod.rs`, then `calls/mod.rs`. The crate has no producer or consumer logic for records and
+//! groups.
 //!
 //! [`calls`] picks the broker and the version for a request, and updates the core from the response. Its async
 //! code names no runtime, so both tokio and the simulation run it. `net/names.rs` resolves host names, also for

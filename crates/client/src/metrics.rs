@@ -1,9 +1,7 @@
-//! What producers and consumers count, by the names that Java's clients give it, so that dashboards
-//! and alerts that know those work.
+//! Producer and consumer metrics, under the names of Java's clients, so that existing dashboards and alerts work.
 //!
-//! A snapshot is taken when it is asked for; nothing is pushed, and no library is needed. For
-//! Prometheus it is a text already: `metrics.to_string()` is the body of the answer to a scrape. For
-//! OpenTelemetry, or the `metrics` crate, go through it:
+//! A snapshot is taken on request. Nothing is pushed, and no library is needed. For Prometheus, `metrics.to_string()`
+//! is the body of the response to a scrape. For OpenTelemetry or the `metrics` crate, iterate over the snapshot:
 //!
 //! ```
 //! # use headwater_client::metrics::{Metric, Metrics};
@@ -19,18 +17,18 @@ use crate::prometheus::Page;
 use std::fmt;
 use std::ops::Deref;
 
-/// One figure.
+/// One metric sample.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Metric {
-    /// Kafka's group of it, e.g. `producer-metrics`; it begins with the kind of client.
+    /// Kafka's metric group, e.g. `producer-metrics`. It begins with the kind of client.
     pub group: &'static str,
-    /// Kafka's name of it, e.g. `record-send-total`.
+    /// Kafka's metric name, e.g. `record-send-total`.
     pub name: &'static str,
-    /// What it tells.
+    /// The help text.
     pub help: &'static str,
-    /// What it is about, e.g. `client-id` or `topic`, each with its value.
+    /// The labels with their values, e.g. `client-id` or `topic`.
     pub labels: Vec<(&'static str, String)>,
-    /// The figure.
+    /// The metric's value.
     pub value: f64,
 }
 
@@ -48,14 +46,14 @@ impl Metric {
     }
 }
 
-/// The figures of one client, or of several: they can be collected from an iterator.
+/// The metrics of one client, or of several if collected from an iterator.
 ///
-/// Displayed, they are Prometheus' text format.
+/// `Display` writes Prometheus' text format.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Metrics(Vec<Metric>);
 
 impl Metrics {
-    /// The sum of all figures of that name; `None` where there is none.
+    /// The sum of all metrics with that name, or `None` if there are none.
     pub fn get(&self, name: &str) -> Option<f64> {
         let named = self.0.iter().filter(|metric| metric.name == name);
         named.map(|metric| metric.value).reduce(|sum, value| sum + value)

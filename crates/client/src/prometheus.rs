@@ -87,7 +87,7 @@ impl Display for Page {
     }
 }
 
-/// A label's value also escapes its quotes. The help must not.
+/// Leaves quotes alone, because they must be escaped in label values but not in help text.
 fn escape(text: &str) -> String {
     text.replace('\\', r"\\").replace('\n', r"\n")
 }

@@ -1,7 +1,7 @@
 //! The tokio shell against brokers in memory, on a paused clock: time passes only when nothing
 //! else can happen, so no test waits for it.
 
-// A test that meets what it does not expect ends there.
+// Tests may panic on unexpected results.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
 mod fake;
@@ -108,7 +108,7 @@ async fn requests_of_many_callers_share_one_connection_in_order() {
             })
         }),
     );
-    // More callers than places: the later ones wait for room, not for each other's answers.
+    // With more callers than in-flight slots, the later ones wait for a slot, not for each other's responses.
     let config = ConnectionConfig { in_flight_max: 10, ..Default::default() };
     let connection = open(&brokers, config).await.unwrap();
     let mut calls = Vec::new();
@@ -190,7 +190,7 @@ async fn a_broker_that_never_negotiates_is_a_failure_to_connect() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_that_does_not_know_our_first_question_is_asked_again() {
-    // Kafka before 3.9 has ApiVersions up to version 3, and says so in the layout of version 0.
+    // Kafka before 3.9 supports ApiVersions up to version 3, and reports that in a version 0 response.
     let old = handler(|asked| match asked.api {
         ApiKey::ApiVersions if asked.version > 3 => {
             let mut answer = vec![0, 35, 0, 0, 0, 1];
@@ -293,7 +293,7 @@ async fn partitions_are_asked_of_their_leaders() {
         outcomes.into_values().map(listed).collect::<Vec<_>>()
     };
     assert_eq!(offsets(admin.list_offsets(ask()).await), [100, 201]);
-    // A leader hint from an answer moves the next request.
+    // A leader hint in a response redirects the next request.
     let hint = LeaderHint {
         topic: "t".to_owned(),
         partition: 0,
@@ -314,7 +314,7 @@ async fn nobody_listens() {
     assert!(error.is_unreachable());
     let text = error.to_string();
     assert!(text.contains("one:1") && text.contains("two:2"), "{text}");
-    // A patient client tries until its time is up, and says what was wrong.
+    // Without that attempt limit, the client retries until the call times out, and reports the last error.
     let admin = AdminClient::on(client(&brokers, &["one:1"]));
     let error = admin.describe_cluster(DescribeCluster::default()).await.unwrap_err();
     let AdminError::Call(CallError::TimedOut { waited_ms, last, .. }) = error else {
@@ -341,7 +341,7 @@ async fn an_idle_connection_is_closed_and_opened_again_when_it_is_needed() {
     assert_eq!(brokers.opened("one:1"), 2);
 }
 
-/// A network that lets nobody through; it notes how long it was given, each time.
+/// A transport on which every connection attempt times out. It records the timeout of each attempt.
 #[derive(Clone, Default)]
 struct Blocked(Arc<std::sync::Mutex<Vec<Duration>>>);
 
@@ -376,7 +376,7 @@ async fn a_bootstrap_server_that_is_none_is_passed_over() {
 
 #[tokio::test(start_paused = true)]
 async fn a_bootstrap_server_that_hangs_up_is_passed_over() {
-    // As somebody does who stands in front of a broker that is gone.
+    // A proxy in front of a dead broker behaves like this.
     let brokers = Memory::default()
         .with("one:1", handler(|_| Reply::Close))
         .with("two:2", broker(&[ApiKey::Metadata], metadata));
@@ -392,15 +392,15 @@ async fn a_frozen_broker_is_passed_over_after_the_request_timeout() {
         .with("two:2", broker(&[ApiKey::Metadata], metadata));
     let config = client(&brokers, &["one:1", "two:2"]).config().clone().request_timeout(SECOND);
     let client = Client::with_transport(config, Box::new(brokers.clone()));
-    // The clock is paused, so this is the client's own count.
+    // The clock is paused, so the elapsed time comes only from the client's timers.
     client.refresh(&MetadataRequestFor::NoTopics).await.unwrap();
     assert!((1_000..1_100).contains(&client.now_ms()), "{}", client.now_ms());
 }
 
-/// A broker that is cut off from the controllers names itself as the leader for as long as the cut lasts.
+/// A broker that is partitioned from the controllers keeps reporting itself as the leader until the network heals.
 #[tokio::test(start_paused = true)]
 async fn a_client_that_hears_no_news_asks_another_broker_if_that_one_answers() {
-    // The other broker is sound, or freezes after the handshake, or before it.
+    // The other broker is healthy, or freezes after the handshake, or before it.
     for (shakes_hands, answers) in [(true, true), (true, false), (false, false)] {
         let asked = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&asked);
@@ -444,7 +444,7 @@ async fn an_older_broker_is_asked_another_way() {
     let topic = topics["t"].as_ref().unwrap();
     assert_eq!(topic.partitions.len(), 2);
     assert_eq!(topic.partitions[0].eligible, None, "Metadata does not say");
-    // Where there is no other way, it says so and does not try again.
+    // Without a fallback, the client reports the missing API and does not retry.
     let outcomes = admin.create_topics(creation(&["a"])).await;
     let error = outcomes["a"].as_ref().unwrap_err();
     assert_eq!(error.disposition(), Disposition::Fatal);
@@ -522,7 +522,7 @@ async fn a_refresh_keeps_what_it_did_not_ask_about() {
     assert_eq!(ErrorCode::from_code(0), Some(ErrorCode::None));
 }
 
-/// A transport whose first connection ends after so many bytes in one direction.
+/// A transport that closes its first connection once `after` bytes have passed in one direction.
 struct Cut {
     brokers: Memory,
     after: usize,
@@ -545,7 +545,7 @@ impl Transport for Cut {
                 let (out, back) = if outgoing { (after, unlimited) } else { (unlimited, after) };
                 let mut requests = their_reader.take(out);
                 let mut answers = (&mut reader).take(back);
-                // Whichever direction ends first takes both with it.
+                // When either direction ends, both are closed.
                 tokio::select! {
                     _ = tokio::io::copy(&mut requests, &mut writer) => {}
                     _ = tokio::io::copy(&mut answers, &mut their_writer) => {}
@@ -577,7 +577,7 @@ async fn a_connection_cut_at_any_byte_is_made_good() {
     }
 }
 
-/// Polls a future so many times, then drops it; says whether it had ended.
+/// Polls a future up to `polls` times, then drops it. Returns whether it completed.
 async fn dropped_after<F: Future>(polls: usize, future: F) -> bool {
     let mut future = Box::pin(future);
     let mut left = polls;
@@ -603,7 +603,7 @@ async fn a_call_may_be_dropped_at_every_poll() {
     for polls in 0.. {
         let call = client.call(&Destination::AnyBroker, &request);
         ended = dropped_after(polls, call).await;
-        // Whatever was under way, the next caller gets its own answer.
+        // The next caller gets its own response, even if the dropped request was in flight.
         let answer = client.call(&Destination::AnyBroker, &request).await.unwrap();
         assert_eq!(answer.cluster_id, "c", "dropped after {polls}");
         if ended || polls > 100 {
@@ -663,7 +663,7 @@ async fn a_broker_that_is_out_of_reach_is_known_until_it_is_back() {
     client.refresh(&MetadataRequestFor::NoTopics).await.unwrap();
     assert_eq!(client.unreachable_brokers(), [].into());
     let second = Route::Broker(BrokerId(2));
-    // Clients that share what is known share this as well.
+    // Clients that share metadata also share the list of unreachable brokers.
     let error = client.with_own_connections().connection(second).await.err().unwrap();
     assert_eq!(client.unreachable_brokers(), [(BrokerId(2), error)].into());
     let _both = brokers.with("two:2", any());
@@ -673,7 +673,7 @@ async fn a_broker_that_is_out_of_reach_is_known_until_it_is_back() {
 
 #[tokio::test(start_paused = true)]
 async fn a_broker_may_send_the_client_back_to_the_bootstrap_servers() {
-    // Broker 1 left its cluster and says so, once it has been asked before.
+    // Broker 1 has left its cluster, and answers the second Metadata request with REBOOTSTRAP_REQUIRED.
     let asked_before = AtomicUsize::new(0);
     let leaving = handler(move |asked: &Asked| match asked.api {
         ApiKey::ApiVersions => api_versions(asked, DESCRIBE),

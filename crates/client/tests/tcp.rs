@@ -1,6 +1,6 @@
 //! The tokio shell over real sockets.
 
-// A test that meets what it does not expect ends there.
+// Tests may panic on unexpected results.
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
 mod fake;
@@ -47,7 +47,7 @@ async fn answers_may_come_byte_by_byte() {
 
 #[tokio::test]
 async fn every_address_of_a_name_is_tried() {
-    // `localhost` may stand for ::1 first, where nobody listens.
+    // `localhost` may resolve to ::1 first, where nothing is listening.
     let port = listen(1_000).await;
     assert_eq!(cluster_id("localhost", port).await.as_deref(), Some("c"));
 }
@@ -64,7 +64,7 @@ fn a_program_without_a_runtime_can_administer() {
 
 #[tokio::test]
 async fn a_port_where_nobody_listens_is_reported_with_its_address() {
-    // A socket that is bound and does not listen keeps other programs from the port.
+    // Binding without listening reserves the port, so that no other program takes it.
     let held = TcpSocket::new_v4().unwrap();
     held.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let port = held.local_addr().unwrap().port();

@@ -1,4 +1,4 @@
-//! Chooses the broker to ask, and keeps what its answers tell of the cluster.
+//! Chooses the broker for a request, and updates the cached metadata from responses.
 
 use super::{Brokers, Link, Peer};
 use crate::core::{
@@ -15,10 +15,10 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::Poll;
 
-/// How long a client waits for another broker while it has one that answers, in ms.
+/// How long a client waits for an alternative broker while it has one that responds, in ms.
 const OTHER_BROKER_MS_MAX: u64 = 500;
 
-/// Asks any broker for metadata and keeps what it says.
+/// Requests metadata from any broker, and caches the result.
 ///
 /// # Errors
 /// When no broker can be reached, or none answers.
@@ -44,11 +44,11 @@ pub async fn refresh<B: Brokers>(
     Ok(())
 }
 
-/// Asks any broker who coordinates some groups, and keeps what it says.
+/// Looks up the coordinators of `groups` at any broker, and caches the result.
 ///
 /// # Errors
-/// When no broker can be reached, or none answers. That a group has no coordinator is no error
-/// here: the cluster's picture says so.
+/// If no broker can be reached, or none responds. A group without a coordinator is not an error here: the cached
+/// metadata records that.
 pub async fn find_coordinators<B: Brokers>(
     brokers: &B,
     groups: &[String],
@@ -64,7 +64,7 @@ pub async fn find_coordinators<B: Brokers>(
     Ok(())
 }
 
-/// Takes an answer into the picture of the cluster, and notes whether it was news.
+/// Applies a response to the cached metadata, and records whether it changed anything.
 fn learn<B: Brokers>(brokers: &B, change: impl FnOnce(&Cluster) -> Cluster) {
     let mut is_news = false;
     brokers.update_cluster(|cluster| {
@@ -76,8 +76,8 @@ fn learn<B: Brokers>(brokers: &B, change: impl FnOnce(&Cluster) -> Cluster) {
     brokers.with_repeats(|repeats| repeats.note(is_news, now_ms));
 }
 
-/// The broker to ask about the cluster: any, but now and then another one if the answers bring no news. See
-/// [`Repeats`](crate::core::Repeats).
+/// Chooses the broker for a metadata request: any broker, but occasionally a different one if the responses change
+/// nothing. See [`Repeats`](crate::core::Repeats).
 async fn informant<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
     let usual = anybody(brokers).await?;
     let now_ms = brokers.now_ms();
@@ -87,7 +87,7 @@ async fn informant<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
     Ok(another(brokers, &usual, turn).await.unwrap_or(usual))
 }
 
-/// Any broker, but another one than the broker that the client doubts, if another one answers.
+/// Chooses any broker, but avoids one that is suspected of being isolated if another one responds.
 async fn undoubted<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
     let usual = anybody(brokers).await?;
     let now_ms = brokers.now_ms();
@@ -95,14 +95,14 @@ async fn undoubted<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
     Ok(another(brokers, &usual, turn).await.unwrap_or(usual))
 }
 
-/// Notes that a broker may be cut off from the other nodes. The next requests for any broker avoid it.
+/// Marks a broker as possibly isolated from the other nodes. Later requests that may go to any broker avoid it.
 #[doc(hidden)]
 pub fn doubt<B: Brokers>(brokers: &B, broker: &Broker) {
     let now_ms = brokers.now_ms();
     brokers.with_repeats(|repeats| repeats.doubt(broker.id, now_ms));
 }
 
-/// Doubts the broker of an error, if a cut-off broker would cause that error.
+/// Marks an error's broker as suspect, if an isolated broker would cause that error.
 #[doc(hidden)]
 pub fn doubt_after<B: Brokers>(brokers: &B, error: &AdminError) {
     if let Some(broker) = suspect(error) {
@@ -110,7 +110,7 @@ pub fn doubt_after<B: Brokers>(brokers: &B, error: &AdminError) {
     }
 }
 
-/// A connection to the broker whose turn it is, if that broker answers soon.
+/// A connection to the next alternative broker in rotation, if that broker responds soon.
 async fn another<B: Brokers>(brokers: &B, usual: &B::Link, turn: Option<usize>) -> Option<B::Link> {
     let (turn, now_ms) = (turn?, brokers.now_ms());
     let (cluster, repeats) = (brokers.cluster(), brokers.with_repeats(|repeats| *repeats));
@@ -128,7 +128,8 @@ async fn another<B: Brokers>(brokers: &B, usual: &B::Link, turn: Option<usize>) 
     other.await
 }
 
-/// A connection to a broker that has just answered. An open connection proves nothing, because its broker may be frozen.
+/// Connects to a broker, and checks that it responds. An open connection proves nothing, because its broker may be
+/// frozen.
 async fn probe<B: Brokers>(
     brokers: &B,
     id: BrokerId,
@@ -141,10 +142,10 @@ async fn probe<B: Brokers>(
     Ok(connection)
 }
 
-/// A connection to the broker that a request must go to. The cluster is asked when its picture does not say.
+/// A connection to the broker that a request must go to. Refreshes the metadata if the cache has no route.
 ///
 /// # Errors
-/// When there is nobody, or no connection comes about.
+/// If the destination has no broker, or connecting fails.
 pub async fn connection_to<B: Brokers>(
     brokers: &B,
     destination: &Destination,
@@ -167,10 +168,10 @@ pub async fn connection_to<B: Brokers>(
     connection(brokers, route).await
 }
 
-/// Sends one request, in the best version, and waits for its answer; no retries.
+/// Sends one request in the highest common version, and waits for its response. Does not retry.
 ///
 /// # Errors
-/// Whatever went wrong first.
+/// The first error that occurs.
 pub async fn call<B: Brokers, R: Request + Sync>(
     brokers: &B,
     destination: &Destination,
@@ -181,10 +182,10 @@ pub async fn call<B: Brokers, R: Request + Sync>(
     connection.call(request, version, brokers.config().request_timeout).await
 }
 
-/// A connection along a route.
+/// A connection to the broker that `route` selects.
 ///
 /// # Errors
-/// When none comes about.
+/// If no connection can be opened.
 pub async fn connection<B: Brokers>(brokers: &B, route: Route) -> Result<B::Link, CallError> {
     match route {
         Route::Broker(id) => broker(brokers, id).await,
@@ -198,7 +199,7 @@ async fn broker<B: Brokers>(brokers: &B, id: BrokerId) -> Result<B::Link, CallEr
     brokers.open(Peer::Broker(id), &address).await
 }
 
-/// A broker that is connected already, then any broker that is known, then the bootstrap servers.
+/// A connection to any broker. Tries an open connection first, then the known brokers, then the bootstrap servers.
 async fn anybody<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
     if let Some(connection) = brokers.connected() {
         return Ok(connection);
@@ -213,7 +214,7 @@ async fn anybody<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
     }
     let bootstrap = brokers.config().bootstrap.iter().enumerate();
     candidates.extend(bootstrap.map(|(at, address)| (Peer::Bootstrap(at), address.clone())));
-    // A broker may be a bootstrap server as well: it need not refuse twice.
+    // A broker may also be a bootstrap server, so try each address only once.
     let mut tried = BTreeMap::new();
     let (mut spoke, mut strange) = (None, None);
     for (peer, address) in candidates {
@@ -225,13 +226,14 @@ async fn anybody<B: Brokers>(brokers: &B) -> Result<B::Link, CallError> {
             Err(CallError::Connect { broker, reason }) => {
                 tried.insert(address, format!("{broker}: {reason}"));
             }
-            // It is there, and hangs up: it may be stopping, or be somebody in front of a broker that
-            // is gone. The others are no worse for that.
+            // The peer accepted the connection and then dropped it. It may be stopping, or be a proxy for a broker that
+            // is gone, so try the others.
             Err(error) if error.disposition() == Disposition::Retriable => {
                 tried.insert(address, error.to_string());
                 spoke.get_or_insert(error);
             }
-            // It is there, and does not speak with us: if nobody does, that says most.
+            // The peer is reachable but fails with a non-retriable error. If all candidates fail, this is the most
+            // informative error.
             Err(error) => {
                 tried.insert(address, error.to_string());
                 strange.get_or_insert(error);

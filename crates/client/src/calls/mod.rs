@@ -1,10 +1,9 @@
-//! Calls: the way from a core's wish to a broker's answer, written once for every shell.
+//! Calls: the path from a core's request to a broker's response, written once for all shells.
 //!
-//! Cores say what is to be asked; shells open connections and keep the time. Between the two somebody
-//! chooses a broker and a version, asks for what is not known yet, and takes in what an answer tells
-//! of the cluster. That is straight-line code, and stands here: it waits for nothing but what
-//! [`Brokers`] and [`Link`] give, and so it runs on tokio and in simulation alike. No runtime, socket
-//! or clock is named here.
+//! Cores decide what to request, and shells provide connections and time. This module sits between them: it chooses a
+//! broker and a version, fetches missing metadata, and updates the cached metadata from responses. This straight-line
+//! code awaits only [`Brokers`] and [`Link`], so it runs both on tokio and in simulation. It names no runtime, socket
+//! or clock.
 
 mod knowledge;
 mod run;
@@ -25,49 +24,51 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Whom a connection is for.
+/// The target of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Peer {
-    // Brokers first: whoever is connected already answers for any broker.
-    /// A broker that Metadata has named.
+    // Brokers sort first, so that requests for any broker prefer a connected broker to a bootstrap server.
+    /// A broker from a Metadata response.
     Broker(BrokerId),
-    /// A bootstrap address, by its place in the configuration.
+    /// A bootstrap address, by its index in the configuration.
     Bootstrap(usize),
 }
 
-/// The connections to a cluster's brokers, the time, and what is known of the cluster. Clones are one.
+/// The connections to a cluster's brokers, a clock, and the cached metadata. Clones share the same state.
 pub trait Brokers: Clone + Send + Sync + 'static {
     /// An open connection.
     type Link: Link;
 
-    /// How the client was set up.
+    /// The client's configuration.
     fn config(&self) -> &ClientConfig;
 
-    /// Decides what is left to chance.
+    /// The seed for random choices.
     fn seed(&self) -> u64;
 
-    /// What is known of the cluster now.
+    /// The current cached metadata.
     fn cluster(&self) -> Arc<Cluster>;
 
-    /// Takes what an answer told about the cluster; `None` changes nothing.
+    /// Updates the cached metadata. If `change` returns `None`, nothing changes.
     fn update_cluster(&self, change: impl FnOnce(&Cluster) -> Option<Cluster>);
 
-    /// Gives access to the count of answers without news. By default nothing is counted, so the client keeps to one broker.
+    /// Gives access to the count of responses that left the metadata unchanged. By default nothing is counted, so the
+    /// client stays with one broker.
     fn with_repeats<T>(&self, act: impl FnOnce(&mut Repeats) -> T) -> T {
         act(&mut Repeats::default())
     }
 
-    /// Connections to brokers that are not in the cluster any more are of no use.
+    /// Drops the connections to brokers that have left the cluster.
     fn forget_gone_brokers(&self);
 
-    /// Forgets the cluster and all connections: only the bootstrap addresses count again (KIP-1102).
+    /// Discards the cached metadata and all connections, so that the client starts again from the bootstrap addresses
+    /// (KIP-1102).
     fn rebootstrap(&self);
 
-    /// A connection that is open already, to whomever.
+    /// Any connection that is already open.
     fn connected(&self) -> Option<Self::Link>;
 
-    /// The connection to somebody, opened if there is none at this address. Whoever needs it at the
-    /// same time gets the same one; after a failure the next attempt waits.
+    /// Returns the connection to `peer`, and opens one if there is none to this address. Concurrent callers share one
+    /// connection. After a failure the next attempt backs off.
     fn open(
         &self,
         peer: Peer,
@@ -77,23 +78,23 @@ pub trait Brokers: Clone + Send + Sync + 'static {
     /// Milliseconds since the client began.
     fn now_ms(&self) -> u64;
 
-    /// Waits until that time.
+    /// Waits until `now_ms` reaches `ms`.
     fn sleep_until(&self, ms: u64) -> impl Future<Output = ()> + Send;
 }
 
-/// An open connection to a broker, its versions known.
+/// An open connection to a broker whose API versions are known.
 pub trait Link: Clone + Send + Sync + 'static {
-    /// An answer on its way.
+    /// The future response to an in-flight request.
     type Pending<R: Request>: Future<Output = Result<R::Response, CallError>> + Send;
 
-    /// Who is at the other end.
+    /// The broker at the other end.
     fn broker(&self) -> &Broker;
 
-    /// What the broker can do.
+    /// The API versions that the broker supports.
     fn versions(&self) -> &Arc<BrokerVersions>;
 
-    /// Hands a request over and waits for room, not for the answer. Requests leave in the order in
-    /// which these calls end.
+    /// Queues a request. Waits for queue space, but not for the response. Requests are sent in the order in which these
+    /// calls complete.
     fn send<R: Request + Sync>(
         &self,
         request: &R,
@@ -101,20 +102,20 @@ pub trait Link: Clone + Send + Sync + 'static {
         timeout: Duration,
     ) -> impl Future<Output = Result<Self::Pending<R>, CallError>> + Send;
 
-    /// Hands over a request that the broker never answers.
+    /// Queues a request to which the broker sends no response.
     fn send_unanswered<R: Request + Sync>(
         &self,
         request: &R,
         version: i16,
     ) -> impl Future<Output = Result<(), CallError>> + Send;
 
-    /// The broker asked for silence (KIP-219): later requests wait that long.
+    /// Delays later requests by the broker's throttle time (KIP-219).
     fn throttled(&self, throttle: Duration);
 
     /// The highest version of a request that both sides know.
     ///
     /// # Errors
-    /// When there is none.
+    /// If the client and the broker have no version in common.
     fn version<R: Request>(&self) -> Result<i16, CallError> {
         self.versions().best::<R>().map_err(|cause| CallError::Send {
             broker: self.broker().clone(),
@@ -123,7 +124,7 @@ pub trait Link: Clone + Send + Sync + 'static {
         })
     }
 
-    /// Sends a request and waits for its answer.
+    /// Sends a request and waits for its response.
     fn call<R: Request + Sync>(
         &self,
         request: &R,

@@ -1,5 +1,4 @@
-//! Carries a [`Run`] out: what the core wants sent is sent, what it wants waited for is waited
-//! for. Dropping the future drops the requests under way.
+//! Drives a [`Run`]: sends its requests and performs its waits. Dropping the future drops the in-flight requests.
 
 use super::{Brokers, Link, UnderWay, connection, doubt, find_coordinators, refresh};
 use crate::core::{
@@ -17,16 +16,15 @@ use std::time::Duration;
 type Answered<O> =
     Result<(Broker, i16, <<O as Operation>::Request as Request>::Response), CallError>;
 
-/// One of the things under way has ended.
+/// The result of a completed refresh or request.
 enum Ended<O: Operation> {
     Refreshed(Result<(), CallError>),
     Answered(CallId, Answered<O>),
 }
 
-/// Carries an operation out, with retries, until each of its keys is settled or the client's call
-/// timeout is over.
+/// Runs an operation, with retries, until each of its keys has a result or the client's call timeout expires.
 ///
-/// Dropped before it ends, requests may have been sent; what came of them is not known.
+/// If the future is dropped early, requests may already have been sent, and their outcome is unknown.
 pub async fn run<B: Brokers, O: Operation>(
     brokers: &B,
     operation: O,
@@ -82,7 +80,7 @@ pub async fn run<B: Brokers, O: Operation>(
         }
         if let Some(broker) = run.take_doubted() {
             doubt(brokers, &broker);
-            // The caller's next call then asks another broker who answers for the controller.
+            // The next call then asks another broker where to send controller requests.
             brokers.update_cluster(|cluster| cluster.without_controller(broker.id?));
         }
     }
@@ -112,7 +110,7 @@ async fn exchange<B: Brokers, O: Operation>(
             }
             Ok((broker, version, response))
         }
-        // The runtime shuts down; for the caller the broker is out of reach.
+        // The runtime is shutting down. To the caller, the broker is unreachable.
         Err(CallError::Connection { cause: ConnectionError::Closed, .. }) => {
             Err(CallError::Connection { broker, api, cause: ConnectionError::ClosedByPeer })
         }

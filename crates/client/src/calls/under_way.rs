@@ -1,26 +1,26 @@
-//! Calls that go on side by side within one task.
+//! Concurrent calls within one task.
 
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-/// Futures of which the first that ends is wanted. Dropping them ends them all.
+/// A set of futures that yields their results as they complete. Dropping it cancels them all.
 pub struct UnderWay<T> {
     all: Vec<Pin<Box<dyn Future<Output = T> + Send>>>,
 }
 
 impl<T> UnderWay<T> {
-    /// Begins another one, with the next look.
+    /// Adds a future. It starts at the next poll.
     pub fn push(&mut self, one: impl Future<Output = T> + Send + 'static) {
         self.all.push(Box::pin(one));
     }
 
-    /// What came of the first that has ended; pending for ever where there is none.
+    /// Returns the output of the first completed future. Stays pending forever if the set is empty.
     pub fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<T> {
         for at in 0..self.all.len() {
             let Some(one) = self.all.get_mut(at) else { break };
             if let Poll::Ready(outcome) = one.as_mut().poll(cx) {
-                // In order: what was begun first has the first turn.
+                // Keep the order, so that older futures are polled first.
                 drop(self.all.remove(at));
                 return Poll::Ready(outcome);
             }
@@ -28,12 +28,12 @@ impl<T> UnderWay<T> {
         Poll::Pending
     }
 
-    /// How many have not ended.
+    /// The number of unfinished futures.
     pub fn len(&self) -> usize {
         self.all.len()
     }
 
-    /// Whether there is none.
+    /// Whether the set has no futures.
     pub fn is_empty(&self) -> bool {
         self.all.is_empty()
     }

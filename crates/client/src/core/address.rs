@@ -5,7 +5,7 @@ use std::fmt;
 /// The port of a Kafka broker when none is given.
 pub const DEFAULT_PORT: u16 = 9092;
 
-/// Where something listens.
+/// A host and port.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Address {
     /// Host name or IP address, without brackets.
@@ -24,24 +24,24 @@ impl fmt::Display for Address {
     }
 }
 
-/// A text that names no bootstrap server.
+/// An invalid list of bootstrap servers.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
-    /// Nothing is given.
+    /// The list is empty.
     #[error("no bootstrap server is given; give HOST:PORT, several with commas")]
     Empty,
-    /// One of them is malformed.
+    /// An address is malformed.
     #[error("{text:?} is not HOST:PORT; an IPv6 address stands in brackets: [::1]:9092")]
     Malformed {
-        /// The part in question.
+        /// The malformed address.
         text: String,
     },
 }
 
-/// Reads `host:port,host:port`; without a port, [`DEFAULT_PORT`] is meant.
+/// Parses `host:port,host:port`. A missing port defaults to [`DEFAULT_PORT`].
 ///
 /// # Errors
-/// When there is none, or one is malformed.
+/// If the list is empty, or an address is malformed.
 pub fn parse_bootstrap(text: &str) -> Result<Vec<Address>, AddressError> {
     let addresses = text
         .split(',')
@@ -55,7 +55,7 @@ pub fn parse_bootstrap(text: &str) -> Result<Vec<Address>, AddressError> {
 }
 
 fn parse_one(text: &str) -> Option<Address> {
-    // Kafka's own tools take a listener's protocol in front.
+    // Kafka's own tools accept a listener's protocol as a prefix.
     let text = text.strip_prefix("PLAINTEXT://").unwrap_or(text);
     let (host, port) = match text.strip_prefix('[') {
         Some(rest) => {

@@ -1,8 +1,8 @@
-//! What Metadata answers have said about the cluster: an immutable picture that is replaced as
-//! answers come, so that any number of tasks may read it.
+//! The client's cached metadata. It is an immutable snapshot that each response replaces, so any number of tasks may
+//! read it.
 //!
-//! Leaders carry epochs: an answer from a broker that lags behind never takes a newer leader back,
-//! and a leader hint in a Produce or Fetch answer (KIP-951) is only taken when it is newer.
+//! Leaders carry epochs. A response from a lagging broker never overwrites a newer leader, and a leader hint in a
+//! Produce or Fetch response (KIP-951) applies only if it is newer.
 
 use super::coordinator::FoundCoordinator;
 use super::route::{Destination, Route, Unroutable};
@@ -26,52 +26,52 @@ pub struct BrokerAddress {
     pub rack: Option<String>,
 }
 
-/// A topic as one Metadata answer described it.
+/// A topic as one Metadata response described it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Topic {
     /// Its name.
     pub name: String,
-    /// Its id; zero where the broker sends none.
+    /// The topic id, or zero if the broker sends none.
     pub id: TopicId,
-    /// Whether it belongs to the broker itself, e.g. `__consumer_offsets`.
+    /// Whether it is an internal topic, e.g. `__consumer_offsets`.
     pub internal: bool,
     /// Its partitions, by index.
     pub partitions: BTreeMap<i32, Partition>,
 }
 
-/// A partition as one Metadata answer described it.
+/// A partition as one Metadata response described it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Partition {
-    /// Its number in the topic.
+    /// The partition index.
     pub index: i32,
     /// Its leader, if it has one.
     pub leader: Option<BrokerId>,
-    /// Counts the leaders; [`LeaderEpoch::NONE`] where the broker sends none.
+    /// The leader epoch, or [`LeaderEpoch::NONE`] if the broker sends none.
     pub leader_epoch: LeaderEpoch,
-    /// Who holds it, the preferred leader first.
+    /// The replicas, the preferred leader first.
     pub replicas: Vec<BrokerId>,
-    /// Who of them is in sync.
+    /// The in-sync replicas (ISR).
     pub in_sync: Vec<BrokerId>,
-    /// Who of them is offline.
+    /// The offline replicas.
     pub offline: Vec<BrokerId>,
 }
 
-/// A newer leader that a Produce or Fetch answer named (KIP-951).
+/// A newer leader from a Produce or Fetch response (KIP-951).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LeaderHint {
     /// The topic's name.
     pub topic: String,
-    /// The partition in it.
+    /// The partition index.
     pub partition: i32,
     /// Its new leader.
     pub leader: BrokerId,
     /// The epoch of that leader.
     pub epoch: LeaderEpoch,
-    /// Where the leader listens, if the answer says so.
+    /// The leader's address, if the response includes it.
     pub address: Option<BrokerAddress>,
 }
 
-/// The brokers, the controller and the topics that were asked about.
+/// Cached metadata: the brokers, the controller and the requested topics.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Cluster {
     cluster_id: Option<String>,
@@ -79,9 +79,9 @@ pub struct Cluster {
     brokers: BTreeMap<BrokerId, Arc<BrokerAddress>>,
     topics: BTreeMap<String, Arc<Topic>>,
     names: BTreeMap<TopicId, String>,
-    /// Topics whose last answer was an error, e.g. UNKNOWN_TOPIC_OR_PARTITION.
+    /// Topics whose last response was an error, e.g. UNKNOWN_TOPIC_OR_PARTITION.
     failed: BTreeMap<String, i16>,
-    /// Who answers for the groups that were asked about, or the code that came instead.
+    /// The coordinator of each group that was looked up, or the lookup's error code.
     coordinators: BTreeMap<String, Result<BrokerId, i16>>,
 }
 
@@ -91,7 +91,7 @@ impl Cluster {
         self.cluster_id.as_deref()
     }
 
-    /// Who answers for the controller.
+    /// The broker that accepts requests for the controller.
     pub fn controller(&self) -> Option<BrokerId> {
         self.controller
     }
@@ -106,12 +106,12 @@ impl Cluster {
         self.brokers.get(&id)
     }
 
-    /// Every topic that was asked about and exists, by name.
+    /// Every requested topic that exists, sorted by name.
     pub fn topics(&self) -> impl ExactSizeIterator<Item = &Arc<Topic>> {
         self.topics.values()
     }
 
-    /// A topic that was asked about.
+    /// A topic's metadata, if it is cached.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
     }
@@ -121,7 +121,7 @@ impl Cluster {
         self.names.get(&id).map(String::as_str)
     }
 
-    /// The error code that the last answer gave for a topic.
+    /// A topic's error code from the last response.
     pub fn topic_error(&self, name: &str) -> Option<i16> {
         self.failed.get(name).copied()
     }
@@ -132,7 +132,7 @@ impl Cluster {
         partition.leader.map(|leader| (leader, partition.leader_epoch))
     }
 
-    /// Who coordinates a group, as far as was asked.
+    /// A group's coordinator, if it has been looked up.
     pub fn coordinator(&self, group: &str) -> Option<BrokerId> {
         self.coordinators.get(group).and_then(|outcome| outcome.as_ref().ok()).copied()
     }
@@ -140,7 +140,7 @@ impl Cluster {
     /// Turns a destination into a broker.
     ///
     /// # Errors
-    /// When today's picture has nobody for it. Refreshing the metadata may help with each of them.
+    /// If the cached metadata has no broker for the destination. A metadata refresh may fix any of these errors.
     pub fn route(&self, destination: &Destination) -> Result<Route, Unroutable> {
         match destination {
             Destination::AnyBroker => Ok(Route::AnyBroker),
@@ -169,12 +169,13 @@ impl Cluster {
         }
     }
 
-    /// If a broker has left the picture, its roles are vacant until the cluster names successors.
+    /// The route to a broker that is still in the metadata. The roles of a departed broker are vacant until the cluster
+    /// names successors.
     fn known(&self, broker: BrokerId) -> Option<Route> {
         self.brokers.contains_key(&broker).then_some(Route::Broker(broker))
     }
 
-    /// The picture after an answer to a request for every topic: what it does not name is gone.
+    /// The metadata after a response for all topics. Topics that the response lacks are removed.
     #[must_use]
     pub fn after_all_topics(&self, response: &MetadataResponse) -> Cluster {
         let mut next = self.with_brokers(response);
@@ -187,7 +188,7 @@ impl Cluster {
         next
     }
 
-    /// The picture after an answer to a request for some topics: the others stay as they were.
+    /// The metadata after a response for some topics. The other topics are unchanged.
     #[must_use]
     pub fn after_some_topics(&self, response: &MetadataResponse) -> Cluster {
         let mut next = self.with_brokers(response);
@@ -197,7 +198,7 @@ impl Cluster {
         next
     }
 
-    /// The picture without any other topics, or `None` where there are none.
+    /// The metadata with only the `wanted` topics, or `None` if it has no others.
     #[must_use]
     pub fn with_topics_only(&self, wanted: &[String]) -> Option<Cluster> {
         let wanted: BTreeSet<&str> = wanted.iter().map(String::as_str).collect();
@@ -212,7 +213,7 @@ impl Cluster {
         Some(next)
     }
 
-    /// The picture after a leader hint, or `None` when it says nothing new.
+    /// The metadata after a leader hint, or `None` if the hint changes nothing.
     #[must_use]
     pub fn after_hint(&self, hint: &LeaderHint) -> Option<Cluster> {
         let topic = self.topics.get(&hint.topic)?;
@@ -236,14 +237,14 @@ impl Cluster {
         Some(next)
     }
 
-    /// The picture after answers to FindCoordinator.
+    /// The metadata after FindCoordinator responses.
     #[must_use]
     pub fn after_coordinators(&self, found: Vec<FoundCoordinator>) -> Cluster {
         let mut next = self.clone();
         for FoundCoordinator { group, outcome } in found {
             let outcome = outcome.map(|address| {
                 let known = next.brokers.get(&address.id);
-                // Only Metadata tells racks: a broker that has not moved keeps its entry.
+                // Only Metadata reports racks, so a broker with an unchanged address keeps its entry.
                 let same = known
                     .is_some_and(|known| known.host == address.host && known.port == address.port);
                 let id = address.id;
@@ -257,8 +258,8 @@ impl Cluster {
         next
     }
 
-    /// The picture after a group's coordinator has said that it is none, or could not be reached;
-    /// `None` when it was not known.
+    /// The metadata without a group's coordinator, after that broker returned NOT_COORDINATOR or was unreachable.
+    /// `None` if none was cached.
     #[must_use]
     pub fn without_coordinator(&self, group: &str) -> Option<Cluster> {
         self.coordinators.contains_key(group).then(|| {
@@ -268,7 +269,7 @@ impl Cluster {
         })
     }
 
-    /// The picture without a controller, or `None` if this broker does not answer for it.
+    /// The metadata without a controller, or `None` if `broker` is not the cached controller.
     pub(crate) fn without_controller(&self, broker: BrokerId) -> Option<Cluster> {
         (self.controller == Some(broker)).then(|| Cluster { controller: None, ..self.clone() })
     }
@@ -299,7 +300,7 @@ impl Cluster {
     }
 
     fn insert(&mut self, topic: &MetadataResponseTopic, before: &BTreeMap<String, Arc<Topic>>) {
-        // A topic asked for by an id that nobody knows has no name.
+        // A topic that was requested by an unknown id has no name.
         let Some(name) = topic.name.as_ref().map(|name| name.to_string()) else { return };
         if topic.error_code != ErrorCode::None.code() {
             if let Some(gone) = self.topics.remove(&name) {
@@ -334,7 +335,7 @@ impl Cluster {
     }
 }
 
-/// The newer of an answer's view and the one we hold, by leader epoch.
+/// The response's partition or the cached one, whichever has the newer leader epoch.
 fn newest(answer: &MetadataResponsePartition, known: Option<&Partition>) -> Partition {
     let epoch = LeaderEpoch(answer.leader_epoch);
     if let Some(known) = known
@@ -418,7 +419,7 @@ mod tests {
         assert_eq!(older.leader("a", 0), Some((BrokerId(1), LeaderEpoch(5))));
         let newer = now.after_some_topics(&response(vec![topic("a", 1, 2, 6)]));
         assert_eq!(newer.leader("a", 0), Some((BrokerId(2), LeaderEpoch(6))));
-        // Deleted and created anew: epochs start again.
+        // The topic was deleted and recreated, so its epochs restart.
         let another = now.after_some_topics(&response(vec![topic("a", 9, 2, 0)]));
         assert_eq!(another.leader("a", 0), Some((BrokerId(2), LeaderEpoch(0))));
         assert_eq!(another.topic_name(Uuid([1; 16])), None);
@@ -482,8 +483,8 @@ mod tests {
     }
 
     proptest! {
-        /// Whatever order answers and hints come in, a topic's leader epoch never goes back, and
-        /// names and ids stay each other's inverse.
+        /// In any order of responses and hints, a topic's leader epoch never decreases, and the maps between names and
+        /// ids stay consistent.
         #[test]
         fn epochs_only_grow(
             steps in prop::collection::vec((0u8..4, 0usize..2, 1u8..3, 0i32..9, 1i32..3), 1..40),

@@ -12,7 +12,7 @@ use headwater_types::ErrorCode;
 /// A request as a whole frame, length included, in parts to be written one after another.
 ///
 /// # Errors
-/// When the request holds something that the version cannot carry, or bytes of a file.
+/// If the request has a value that the version cannot encode, or refers to a file's bytes.
 pub fn encode_request<R: Request>(
     request: &R,
     version: i16,
@@ -31,14 +31,14 @@ pub fn encode_request<R: Request>(
     segments.into_iter().map(in_memory).collect()
 }
 
-/// The number of the request that a frame answers: the first four bytes of every answer.
+/// A response's correlation id, which is always its first four bytes.
 pub(super) fn correlation_id(frame: &Bytes) -> Result<i32, ConnectionError> {
     frame.first_chunk::<4>().map(|bytes| i32::from_be_bytes(*bytes)).ok_or_else(|| {
         ConnectionError::MalformedHeader { reason: format!("{} bytes in all", frame.len()) }
     })
 }
 
-/// Takes the header off an answer and leaves its body.
+/// Strips a response's header, and returns its body.
 pub(super) fn body_of(frame: Bytes, api: ApiKey, version: i16) -> Result<Bytes, ConnectionError> {
     let mut reader = Reader::new(frame);
     ResponseHeader::decode(&mut reader, api.response_header_version(version))
@@ -46,16 +46,16 @@ pub(super) fn body_of(frame: Bytes, api: ApiKey, version: i16) -> Result<Bytes, 
     Ok(reader.into_rest())
 }
 
-/// What an ApiVersions answer holds.
+/// A decoded ApiVersions response.
 pub(super) enum ApiVersionsAnswer {
-    /// The answer in the version that was asked.
+    /// The response in the requested version.
     Versions(ApiVersionsResponse),
-    /// UNSUPPORTED_VERSION, in the layout of version 0, with the range the broker takes of
-    /// ApiVersions if it names one (KIP-511).
+    /// UNSUPPORTED_VERSION in the layout of version 0, with the broker's supported range for ApiVersions if it sent one
+    /// (KIP-511).
     UnsupportedVersion(Option<VersionRange>),
 }
 
-/// Reads an ApiVersions answer; its error code stands first in every version.
+/// Decodes an ApiVersions response. Its error code comes first in every version.
 pub(super) fn decode_api_versions(
     body: Bytes,
     version: i16,

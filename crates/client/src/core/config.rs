@@ -1,4 +1,4 @@
-//! How a client finds and treats its cluster.
+//! The client's configuration.
 
 use super::address::Address;
 use super::connection::ConnectionConfig;
@@ -6,7 +6,7 @@ use super::retry::BackoffPolicy;
 use headwater_protocol::wire::Str;
 use std::time::Duration;
 
-/// How a client finds and treats its cluster.
+/// A client's bootstrap servers, timeouts and retry limits.
 ///
 /// ```
 /// use headwater_client::{ClientConfig, parse_bootstrap};
@@ -20,36 +20,36 @@ use std::time::Duration;
 /// ```
 #[derive(Clone, Debug)]
 pub struct ClientConfig {
-    /// Where to look for the first broker; any one of the cluster does.
+    /// The bootstrap servers. Any one broker of the cluster is enough.
     pub bootstrap: Vec<Address>,
-    /// How each connection presents and limits itself.
+    /// The client's identity and the limits of each connection.
     pub connection: ConnectionConfig,
     /// How long opening a connection to one address may take.
     pub connect_timeout: Duration,
-    /// How long it may take at most after it has failed: each time in a row doubles the time, since the
-    /// network may be slower than was thought.
+    /// The upper bound on the connect timeout. Each consecutive failure doubles the timeout, because the network may be
+    /// slower than expected.
     pub connect_timeout_max: Duration,
     /// How long one request may take.
     pub request_timeout: Duration,
     /// How long a call may take with all its requests and retries.
     pub call_timeout: Duration,
-    /// Attempts for each thing that a call is about, while its broker cannot be reached or breaks
-    /// the connection. A broker that answers "not yet" is asked until the call timeout.
+    /// The most attempts for each item of a call while its broker is unreachable or drops the connection. A retriable
+    /// error response is retried until the call timeout.
     pub attempts_max: u32,
-    /// Attempts while no bootstrap address can be reached; 1 reports it at once.
+    /// The most attempts while no bootstrap address is reachable. With 1 the call fails at once.
     pub bootstrap_attempts_max: u32,
-    /// Attempts for a topic that no broker knows.
+    /// The most attempts for a topic that no broker knows.
     pub unknown_attempts_max: u32,
-    /// Waits between attempts.
+    /// The backoff between attempts.
     pub backoff: BackoffPolicy,
-    /// Waits between attempts to open a connection to a broker.
+    /// The backoff between attempts to connect to a broker.
     pub reconnect_backoff: BackoffPolicy,
     /// Seed of the jitter; `None` takes one from the system.
     pub seed: Option<u64>,
 }
 
 impl ClientConfig {
-    /// Kafka's defaults for a cluster that is found at these addresses.
+    /// Kafka's defaults, with these bootstrap servers.
     pub fn new(bootstrap: Vec<Address>) -> Self {
         Self {
             bootstrap,
@@ -69,7 +69,7 @@ impl ClientConfig {
             seed: None,
         }
     }
-    /// The name in the brokers' logs, and for quotas.
+    /// Sets `client.id`, which brokers use in their logs and for quotas.
     #[must_use]
     pub fn client_id(mut self, id: impl Into<String>) -> Self {
         self.connection.client_id = Some(Str::from(id.into()));
@@ -88,15 +88,15 @@ impl ClientConfig {
         Self { call_timeout: timeout, ..self }
     }
 
-    /// The settings of a new connection. ApiVersions is a request too, so it takes no longer than the others. Otherwise a
-    /// frozen broker, which still accepts connections, would hold a client up beyond its request timeout.
+    /// The settings for a new connection. ApiVersions is limited by the request timeout too. Otherwise a frozen broker,
+    /// which still accepts connections, would block a client beyond that timeout.
     pub fn of_connection(&self) -> ConnectionConfig {
         let request_ms = u64::try_from(self.request_timeout.as_millis()).unwrap_or(u64::MAX);
         let negotiation_timeout_ms = self.connection.negotiation_timeout_ms.min(request_ms);
         ConnectionConfig { negotiation_timeout_ms, ..self.connection.clone() }
     }
 
-    /// How long the next attempt to connect may take after so many have failed.
+    /// The connect timeout after this many consecutive failures.
     #[cfg(feature = "net")]
     pub(crate) fn connect_timeout_after(&self, failures: u32) -> Duration {
         let longer = self.connect_timeout.saturating_mul(1 << failures.min(16));

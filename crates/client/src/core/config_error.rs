@@ -5,76 +5,76 @@ use super::setting_names::setting_meant;
 use headwater_protocol::records::CompressionError;
 use headwater_types::properties::BadEscape;
 
-/// Settings that no client can work with.
+/// An invalid client configuration.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConfigError {
     /// This kind of client has no such setting.
     #[error("there is no setting {name}{}", .nearest.map(|name| format!("; did you mean {name}?")).unwrap_or_default())]
     Unknown {
-        /// As it was given.
+        /// The name as it was given.
         name: String,
-        /// What was probably meant.
+        /// The known setting that was probably meant.
         nearest: Option<&'static str>,
     },
-    /// The setting exists in Java's client, and what it does is missing here.
+    /// The setting exists in Java's client, but this client lacks its feature.
     #[error("{name} is not supported: {missing}")]
     NotSupported {
-        /// The setting; its value may be a secret.
+        /// The setting's name. The value is omitted, because it may be a secret.
         name: String,
-        /// What is missing, and what takes its place.
+        /// The missing feature, and its alternative.
         missing: &'static str,
     },
-    /// The value means nothing.
+    /// The value is invalid.
     #[error("{name}={value}: {expected} is expected")]
     Value {
         /// The setting.
         name: String,
         /// Its value.
         value: String,
-        /// What it takes.
+        /// A description of the valid values.
         expected: &'static str,
     },
     /// Two settings contradict each other.
     #[error("{what}")]
     Conflict {
-        /// Which, and what to do.
+        /// The conflicting settings, and how to fix them.
         what: &'static str,
     },
-    /// The codec was not compiled in, or does not know the level.
+    /// The codec was not compiled in, or does not support the level.
     #[error("compression.type: {0}")]
     Compression(CompressionError),
-    /// Where the cluster is, is not said.
+    /// `bootstrap.servers` is missing or malformed.
     #[error("bootstrap.servers: {0}")]
     Bootstrap(#[from] AddressError),
-    /// The text is no properties file.
+    /// The text is not a valid properties file.
     #[error("{0}")]
     Text(#[from] BadEscape),
-    /// A client lives in a tokio runtime, and there is none.
+    /// The client was created outside a tokio runtime.
     #[error(
         "there is no tokio runtime: make the client within one, or take BlockingProducer or BlockingConsumer"
     )]
     NoRuntime,
-    /// A transactional producer cannot take its id over.
+    /// A transactional producer cannot initialise its transactional id.
     #[error("the transactional producer cannot start: {0}")]
     NotStarted(Box<super::AdminError>),
-    /// The system gave no thread to a client that has its own.
+    /// The client's background thread could not be started.
     #[error("no thread for the client: {reason}")]
     NoThread {
-        /// Why.
+        /// The cause.
         reason: String,
     },
     /// The settings of TLS or SASL cannot be honoured.
     #[error("{reason}")]
     #[non_exhaustive]
     Security {
-        /// The setting and its fault, without any secret.
+        /// The setting and its problem, without any secret.
         reason: String,
     },
 }
 
 impl ConfigError {
-    /// Nothing has that name; perhaps one of those that are `known` is meant.
+    /// The error for an unknown setting. It suggests a similar name from `known`, if there is one.
     pub fn unknown(
         name: &str,
         known: impl IntoIterator<Item = &'static str, IntoIter: Clone>,
@@ -82,12 +82,12 @@ impl ConfigError {
         Self::Unknown { name: name.to_owned(), nearest: setting_meant(name, known) }
     }
 
-    /// The setting does what is missing here.
+    /// The error for a setting whose feature this client lacks.
     pub fn not_supported(name: &str, missing: &'static str) -> Self {
         Self::NotSupported { name: name.to_owned(), missing }
     }
 
-    /// The setting does not take that value.
+    /// The error for an invalid value.
     pub fn value(name: &str, value: &str, expected: &'static str) -> Self {
         Self::Value { name: name.to_owned(), value: value.to_owned(), expected }
     }

@@ -1,12 +1,11 @@
-//! One connection's protocol: requests in, frames out; bytes in, answers out.
+//! One connection's protocol: it turns requests into frames, and received bytes into responses.
 //!
-//! The shell opens the socket, writes what [`Connection::take_output`] gives, reads into
-//! [`Connection::space`], calls [`Connection::received`], and acts on the events. A connection
-//! first asks for the broker's versions; requests are taken once [`Event::Ready`] came. Answers
-//! come in the order of the requests, so one wrong or late answer makes the connection useless:
-//! then every waiting request fails and [`Event::Closed`] says why.
+//! The shell opens the socket, writes the result of [`Connection::take_output`], reads into [`Connection::space`],
+//! calls [`Connection::received`], and handles the events. A connection first negotiates API versions, and accepts
+//! requests after [`Event::Ready`]. Responses arrive in request order, so one wrong or late response makes the
+//! connection unusable. Every in-flight request then fails, and [`Event::Closed`] has the cause.
 //!
-//! `T` is whatever the shell needs to find its caller again: a channel, or a number in simulation.
+//! `T` is the token by which the shell finds a request's caller: a channel, or a number in simulation.
 
 use super::codec::{body_of, correlation_id, encode_request};
 use super::error::{ConnectionError, SendError};
@@ -21,7 +20,7 @@ use headwater_protocol::{ApiKey, Request};
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// How a connection presents and limits itself.
+/// The client's identity and the limits of a connection.
 #[derive(Clone, Debug)]
 pub struct ConnectionConfig {
     /// Kafka's `client.id`, which quotas and the broker's logs use.
@@ -31,17 +30,17 @@ pub struct ConnectionConfig {
     ///
     /// Headwater offers its own APIs only to a name that begins with `headwater`.
     pub software_name: Str,
-    /// Its version, of the same letters.
+    /// The version of the client software, with the same allowed characters.
     pub software_version: Str,
-    /// Bytes of the longest answer that is taken.
+    /// The maximum size of a response, in bytes.
     pub response_bytes_max: usize,
-    /// Requests that may wait for answers.
+    /// The maximum number of in-flight requests.
     pub in_flight_max: usize,
-    /// How long the broker may take to say which versions it knows.
+    /// The timeout for the ApiVersions exchange.
     pub negotiation_timeout_ms: u64,
-    /// How long nothing may be asked and answered before the connection is closed; `u64::MAX` leaves it
-    /// open. It should be less than the broker's own limit (10 minutes in Kafka): a request that meets a
-    /// broker which is just closing is lost.
+    /// How long the connection may be idle before it is closed. `u64::MAX` keeps it open. It should be less than the
+    /// broker's own limit (10 minutes in Kafka), because a request is lost if the broker is just closing the
+    /// connection.
     pub idle_ms_max: u64,
 }
 
@@ -62,13 +61,13 @@ impl Default for ConnectionConfig {
 /// How one request is sent.
 #[derive(Clone, Copy, Debug)]
 pub struct SendOptions {
-    /// The version: what [`Connection::version`] said, or a lower one that both sides know.
+    /// The API version: the result of [`Connection::version`], or a lower one that both sides support.
     pub version: i16,
-    /// How long its answer may take, in milliseconds from now.
+    /// The timeout for the response, in milliseconds from now.
     pub timeout_ms: u64,
 }
 
-/// An answer without its header.
+/// A response without its header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
     /// The API.
@@ -79,32 +78,33 @@ pub struct Answer {
     pub body: Bytes,
 }
 
-/// What the connection tells its shell.
+/// An event that the connection reports to its shell.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Event<T> {
-    /// The versions are known: requests are taken from now on.
+    /// The versions are negotiated, and the connection now accepts requests.
     Ready(Arc<BrokerVersions>),
     /// A request was answered.
     Answered {
-        /// The caller.
+        /// The caller's token.
         token: T,
-        /// The answer.
+        /// The response.
         answer: Answer,
     },
-    /// A request that was taken will never be answered; the broker may have acted on it.
+    /// An accepted request will never get a response. The broker may have acted on it.
     Failed {
-        /// The caller.
+        /// The caller's token.
         token: T,
         /// Its API.
         api: ApiKey,
-        /// Why.
+        /// The cause.
         error: ConnectionError,
     },
-    /// The connection is over; nothing follows.
+    /// The connection has closed. No further event follows.
     Closed(ConnectionError),
 }
 
-/// A login is no phase, because it is repeated while requests are in flight. The shell holds other requests back for it.
+/// A SASL login is not a phase, because re-authentication happens while requests are in flight. The shell holds other
+/// requests back during it.
 #[derive(Debug)]
 enum Phase {
     Negotiating { negotiation: Negotiation, started_ms: u64 },
@@ -136,12 +136,12 @@ pub struct Connection<T> {
     outbox_bytes: usize,
     events: VecDeque<Event<T>>,
     quiet_until_ms: u64,
-    /// When something was last asked or answered.
+    /// The time of the last request or response.
     used_ms: u64,
 }
 
 impl<T> Connection<T> {
-    /// A connection over a socket that was just opened. Its first request waits in the output.
+    /// A connection over a newly opened socket. Its ApiVersions request is already in the output.
     pub fn new(config: ConnectionConfig, now_ms: u64) -> Self {
         let mut connection = Self {
             inbox: Inbox::new(config.response_bytes_max),
@@ -172,10 +172,10 @@ impl<T> Connection<T> {
         }
     }
 
-    /// Takes a request. Its answer, or its failure, comes as an event with `token`.
+    /// Queues a request. Its response or failure arrives as an event with `token`.
     ///
     /// # Errors
-    /// When the connection cannot take it; nothing was sent then.
+    /// If the connection cannot accept the request. Nothing was sent.
     pub fn send<R: Request>(
         &mut self,
         now_ms: u64,
@@ -190,8 +190,8 @@ impl<T> Connection<T> {
         self.push_request(now_ms, request, options, Some(token))
     }
 
-    /// Takes a request of the login, also when the connection is full. The broker answers in order, so its time
-    /// begins when the time of the requests in front of it ends.
+    /// Queues a SASL request, even at the in-flight limit. The broker responds in order, so its timeout starts at the
+    /// latest deadline of the earlier requests.
     #[cfg(feature = "net")]
     pub(crate) fn send_login<R: Request>(
         &mut self,
@@ -206,7 +206,7 @@ impl<T> Connection<T> {
         self.push_request(now_ms, request, SendOptions { version, timeout_ms }, Some(token))
     }
 
-    /// Why the connection is over, once it is.
+    /// The reason why the connection closed, if it has.
     #[cfg(feature = "net")]
     pub(crate) fn end(&self) -> Option<&ConnectionError> {
         match &self.phase {
@@ -215,10 +215,10 @@ impl<T> Connection<T> {
         }
     }
 
-    /// Takes a request that the broker never answers: Produce with acks=0.
+    /// Queues a request that gets no response: Produce with acks=0.
     ///
     /// # Errors
-    /// When the connection cannot take it; nothing was sent then.
+    /// If the connection cannot accept the request. Nothing was sent.
     pub fn send_unanswered<R: Request>(
         &mut self,
         request: &R,
@@ -229,12 +229,12 @@ impl<T> Connection<T> {
         self.push_frame(request, version, correlation_id)
     }
 
-    /// Where the shell reads into, before it calls [`Connection::received`].
+    /// The buffer that the shell reads into before it calls [`Connection::received`].
     pub fn space(&mut self) -> &mut BytesMut {
         self.inbox.space()
     }
 
-    /// Bytes were read into [`Connection::space`].
+    /// Processes the bytes that were read into [`Connection::space`].
     pub fn received(&mut self, now_ms: u64) {
         while !self.is_closed() {
             match self.inbox.next_frame() {
@@ -249,7 +249,7 @@ impl<T> Connection<T> {
         }
     }
 
-    /// Bytes were read elsewhere: [`Connection::received`] with a copy.
+    /// Like [`Connection::received`], but copies the bytes from another buffer.
     pub fn received_bytes(&mut self, now_ms: u64, bytes: &[u8]) {
         if !self.is_closed() {
             self.inbox.push(bytes);
@@ -257,7 +257,7 @@ impl<T> Connection<T> {
         }
     }
 
-    /// What is to be written to the socket, in order; empty when nothing is.
+    /// Takes the buffers to write to the socket, in order. Empty if there is nothing to write.
     pub fn take_output(&mut self) -> Vec<Bytes> {
         self.outbox_bytes = 0;
         std::mem::take(&mut self.outbox)
@@ -268,12 +268,12 @@ impl<T> Connection<T> {
         self.outbox_bytes
     }
 
-    /// What happened since the last call.
+    /// Returns the next pending event.
     pub fn poll_event(&mut self) -> Option<Event<T>> {
         self.events.pop_front()
     }
 
-    /// When [`Connection::tick`] must be called at the latest; `None` once the connection is over.
+    /// The deadline for the next call of [`Connection::tick`]. `None` once the connection has closed.
     pub fn deadline_ms(&self) -> Option<u64> {
         let answer = self.in_flight.iter().map(|waiting| waiting.deadline_ms).min();
         answer.or_else(|| {
@@ -282,7 +282,7 @@ impl<T> Connection<T> {
         })
     }
 
-    /// Time has passed: an overdue answer closes the connection, and so does having been idle.
+    /// Closes the connection if a response is overdue, or if it has been idle for too long.
     pub fn tick(&mut self, now_ms: u64) {
         let idle_ms = now_ms.saturating_sub(self.used_ms);
         if self.in_flight.is_empty() && idle_ms >= self.config.idle_ms_max {
@@ -296,18 +296,18 @@ impl<T> Connection<T> {
         }
     }
 
-    /// The broker asked for silence: `throttle_time_ms` of an answer (KIP-219).
+    /// Applies a response's `throttle_time_ms` (KIP-219).
     pub fn throttled(&mut self, now_ms: u64, throttle_ms: u64) {
         let throttle_ms = throttle_ms.min(limits::THROTTLE_MS_MAX);
         self.quiet_until_ms = self.quiet_until_ms.max(now_ms.saturating_add(throttle_ms));
     }
 
-    /// Until when the broker wants no further request.
+    /// The time until which the broker has throttled this connection.
     pub fn quiet_until_ms(&self) -> u64 {
         self.quiet_until_ms
     }
 
-    /// Ends the connection: everything that waits fails with `error`. A second call does nothing.
+    /// Closes the connection, and fails all in-flight requests with `error`. A second call does nothing.
     pub fn close(&mut self, error: ConnectionError) {
         if self.is_closed() {
             return;
@@ -325,12 +325,12 @@ impl<T> Connection<T> {
         self.events.push_back(Event::Closed(error));
     }
 
-    /// Whether the connection is over.
+    /// Whether the connection has closed.
     pub fn is_closed(&self) -> bool {
         matches!(self.phase, Phase::Closed(_))
     }
 
-    /// What the broker can do, once it has said so.
+    /// The broker's supported API versions, once they are negotiated.
     pub fn versions(&self) -> Option<&Arc<BrokerVersions>> {
         match &self.phase {
             Phase::Ready(versions) => Some(versions),
@@ -338,7 +338,7 @@ impl<T> Connection<T> {
         }
     }
 
-    /// Requests that wait for their answers.
+    /// The number of in-flight requests.
     pub fn in_flight(&self) -> usize {
         self.in_flight.len()
     }

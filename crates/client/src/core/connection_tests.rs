@@ -1,4 +1,4 @@
-//! Scripts of bytes: what a broker answers, and what the connection makes of it.
+//! Tests that feed scripted broker responses to a connection.
 
 use super::*;
 use crate::core::FrameError;
@@ -15,7 +15,7 @@ use proptest::prelude::*;
 
 type Under = Connection<u32>;
 
-/// An answer as a broker frames it.
+/// A response as a broker frames it.
 fn answer<M: Message>(correlation_id: i32, header_version: i16, body: &M, version: i16) -> Vec<u8> {
     let mut writer = Writer::new();
     let header = ResponseHeader { correlation_id, ..Default::default() };
@@ -44,7 +44,7 @@ fn versions(apis: &[(i16, i16, i16)]) -> ApiVersionsResponse {
     ApiVersionsResponse { api_keys: apis.iter().map(api).collect(), ..Default::default() }
 }
 
-/// What every test broker takes: ApiVersions, Metadata up to 12, DescribeCluster 0.
+/// The versions of every test broker: ApiVersions, Metadata up to 12, DescribeCluster 0.
 fn usual() -> ApiVersionsResponse {
     versions(&[(18, 0, 4), (3, 0, 12), (60, 0, 0)])
 }
@@ -116,7 +116,7 @@ fn nothing_is_taken_before_the_versions_are_known() {
 fn an_unknown_api_versions_version_is_asked_again_within_the_brokers_range() {
     let mut connection = connection();
     assert_eq!(sent(&mut connection), [(18, 4, 0)]);
-    // The answer has the layout of version 0, whatever was asked.
+    // The response has the layout of version 0, regardless of the requested version.
     let mut refusal = versions(&[(18, 0, 2)]);
     refusal.error_code = 35;
     connection.received_bytes(1_001, &answer(0, 0, &refusal, 0));
@@ -132,14 +132,14 @@ fn a_broker_that_names_no_range_is_asked_in_version_zero() {
     refusal.error_code = 35;
     connection.received_bytes(1_001, &answer(0, 0, &refusal, 0));
     assert_eq!(sent(&mut connection), [(18, 4, 0), (18, 0, 1)]);
-    // And a broker that then refuses that as well knows nothing we say.
+    // If the broker rejects version 0 too, there is no common version.
     connection.received_bytes(1_002, &answer(1, 0, &refusal, 0));
     assert!(matches!(closed_with(&mut connection), ConnectionError::NoCommonApiVersions { .. }));
 }
 
 #[test]
 fn a_range_that_leads_nowhere_ends_the_negotiation() {
-    // Only newer versions, or the very version that was just refused: asking again is no use.
+    // A retry is useless if the range has only newer versions, or ends at the version that was just rejected.
     for range in [(18, 5, 9), (18, 0, 4), (18, -3, -1)] {
         let mut connection = connection();
         let mut refusal = versions(&[range]);
@@ -256,7 +256,7 @@ fn a_frame_without_room_for_a_header_ends_the_connection() {
         let error = closed_with(&mut connection);
         assert!(matches!(error, ConnectionError::MalformedHeader { .. }), "{length}: {error}");
     }
-    // The right number and no tagged fields behind it, where the header has them.
+    // The correlation id is right, but the flexible header's tagged fields are missing.
     let mut connection = ready();
     ask(&mut connection, 1);
     connection.received_bytes(2_001, &[0, 0, 0, 4, 0, 0, 0, 1]);
@@ -374,7 +374,7 @@ fn a_throttle_only_ever_grows() {
 }
 
 proptest! {
-    /// Whatever a peer sends, the connection answers or ends; it does not panic.
+    /// For any bytes from a peer, the connection delivers responses or closes. It never panics.
     #[test]
     fn no_bytes_bring_it_down(
         after_handshake in any::<bool>(),
@@ -394,7 +394,7 @@ proptest! {
         prop_assert_eq!(closings, usize::from(connection.is_closed()));
     }
 
-    /// Answers that were cut into any pieces arrive in the order of the requests.
+    /// Responses arrive in request order, however their bytes are split.
     #[test]
     fn order_is_kept(count in 1usize..40, cuts in prop::collection::vec(1usize..50, 1..40)) {
         let mut connection = ready();

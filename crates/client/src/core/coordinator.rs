@@ -1,4 +1,4 @@
-//! FindCoordinator: the requests for groups and transactional ids, and the meaning of their answers.
+//! FindCoordinator: builds the requests for groups and transactional ids, and interprets the responses.
 
 use super::cluster::BrokerAddress;
 use super::retry::{Advice, advice_for};
@@ -8,11 +8,11 @@ use headwater_protocol::messages::find_coordinator::{
 use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode};
 
-/// Kafka's numbers of the keys that have coordinators.
+/// Kafka's codes for the coordinator key types.
 const KEY_TYPE_GROUP: i8 = 0;
 const KEY_TYPE_TRANSACTION: i8 = 1;
 
-/// What a cluster said about the coordinator of one group.
+/// The result of looking up one group's coordinator.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FoundCoordinator {
     /// The group.
@@ -21,8 +21,7 @@ pub struct FoundCoordinator {
     pub outcome: Result<BrokerAddress, i16>,
 }
 
-/// The requests that ask for the coordinators of some groups in a version: one for all of them
-/// since version 4 (KIP-699), one for each before.
+/// Builds the FindCoordinator requests for `groups`: a single one since version 4 (KIP-699), and one per group before.
 pub fn coordinator_requests(groups: &[String], version: i16) -> Vec<FindCoordinatorRequest> {
     let key_type = KEY_TYPE_GROUP;
     if version >= 4 {
@@ -43,7 +42,7 @@ pub(crate) fn transaction_coordinator_request(id: &str, version: i16) -> FindCoo
     FindCoordinatorRequest { key_type: KEY_TYPE_TRANSACTION, ..request }
 }
 
-/// What the answer to one of [`coordinator_requests`] says.
+/// Interprets the response to one of [`coordinator_requests`].
 pub fn coordinators_found(
     request: &FindCoordinatorRequest,
     response: &FindCoordinatorResponse,
@@ -57,7 +56,7 @@ pub fn coordinators_found(
         });
         let outcome = match (error_code, address) {
             (0, Ok(address)) => Ok(address),
-            // No port is nobody: as good as what Kafka says when it has no coordinator.
+            // Treat an invalid port like Kafka's error for a missing coordinator.
             (0, Err(_)) => Err(ErrorCode::CoordinatorNotAvailable.code()),
             (code, _) => Err(code),
         };
@@ -75,7 +74,7 @@ pub fn coordinators_found(
     each.collect()
 }
 
-/// Whether it makes no sense to ask for a coordinator again after this code.
+/// Whether this FindCoordinator error is not retriable.
 pub(super) fn is_final(code: i16) -> bool {
     advice_for(code) == Advice::GiveUp
 }

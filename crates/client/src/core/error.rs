@@ -1,6 +1,6 @@
-//! What can go wrong between a caller and a broker, from the socket up to the answer for one
-//! topic. Each error names the broker, the API and the thing it was about, says whether trying
-//! again can help ([`Disposition`]) and, where we know one, what to do (`remedy`).
+//! The errors between a caller and a broker, from the socket up to the result for one topic. Each error names the
+//! broker, the API and the resource. It says whether a retry can help ([`Disposition`]), and suggests a fix if one is
+//! known (`remedy`).
 
 use super::route::Unroutable;
 use super::versions::{Unsupported, VersionRange};
@@ -13,20 +13,20 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum Disposition {
-    /// The same call may work later: a broker is away, a leader moves, an answer came too late.
+    /// The same call may succeed later, for example after a broker outage, a leader change or a timeout.
     Retriable,
-    /// The transaction must be aborted; the same may work in a new one.
+    /// The transaction must be aborted. The same call may succeed in a new one.
     Abortable,
-    /// The same call fails again: it, the configuration or the permissions must change.
+    /// The same call will fail again. The call, the configuration or the permissions must change.
     Fatal,
 }
 
-/// A broker as an error names it.
+/// Identifies a broker in an error.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Broker {
     /// Its id; `None` for a bootstrap address whose id is not known.
     pub id: Option<BrokerId>,
-    /// Host and port; empty where only the id is known.
+    /// Host and port. Empty if only the id is known.
     pub address: String,
 }
 
@@ -40,77 +40,76 @@ impl fmt::Display for Broker {
     }
 }
 
-/// Why a connection is useless from now on.
+/// The reason why a connection is no longer usable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConnectionError {
-    /// A frame's length is impossible.
+    /// A frame's length is invalid.
     #[error("{0}")]
     Frame(#[from] FrameError),
-    /// An answer is too short for its header, or its header is malformed.
+    /// A response is too short for its header, or its header is malformed.
     #[error("an answer has a malformed header: {reason}")]
     MalformedHeader {
-        /// What the decoder says.
+        /// The decoder's error message.
         reason: String,
     },
-    /// An answer carries another number than the oldest request that waits.
+    /// A response's correlation id does not match the oldest in-flight request.
     #[error("an answer carries correlation id {got} where {expected} was due")]
     WrongCorrelation {
-        /// The number of the oldest waiting request.
+        /// The correlation id of the oldest in-flight request.
         expected: i32,
-        /// The number in the answer.
+        /// The correlation id in the response.
         got: i32,
     },
-    /// An answer came while no request waited.
+    /// A response arrived while no request was in flight.
     #[error("an answer with correlation id {got} came unasked")]
     Unasked {
-        /// The number in the answer.
+        /// The correlation id in the response.
         got: i32,
     },
-    /// The broker's ApiVersions answer cannot be read.
+    /// The broker's ApiVersions response cannot be decoded.
     #[error("the ApiVersions answer (version {version}) is malformed: {reason}")]
     MalformedApiVersions {
-        /// The version it was asked in.
+        /// The requested version.
         version: i16,
-        /// What the decoder says.
+        /// The decoder's error message.
         reason: String,
     },
-    /// The broker takes no version of ApiVersions that this client sends.
+    /// The broker and this client have no version of ApiVersions in common.
     #[error("the broker takes ApiVersions in version {theirs}, this client sends version {ours}")]
     NoCommonApiVersions {
-        /// What this client sends.
+        /// The versions that this client supports.
         ours: VersionRange,
-        /// What the broker takes.
+        /// The versions that the broker supports.
         theirs: VersionRange,
     },
-    /// The broker answered the first request with an error.
+    /// The broker rejected ApiVersions with an error.
     #[error("the broker refused ApiVersions: {}", code_text(*.code))]
     NegotiationRefused {
         /// The error code.
         code: i16,
     },
-    /// No answer came in time; what else waited on the connection is lost with it, since answers
-    /// come in order.
+    /// A response did not arrive in time. All other in-flight requests fail too, because responses arrive in order.
     #[error("no answer to {} within {waited_ms} ms", .api.name())]
     TimedOut {
-        /// The API whose answer was due.
+        /// The API of the overdue response.
         api: ApiKey,
-        /// How long it was waited for.
+        /// How long the client waited.
         waited_ms: u64,
     },
     /// The peer closed the connection.
     #[error("the broker closed the connection")]
     ClosedByPeer,
-    /// The system reported an error of the socket.
+    /// The operating system reported a socket error.
     #[error("{message}")]
     Io {
-        /// The system's words.
+        /// The operating system's error message.
         message: String,
     },
     /// This side closed the connection.
     #[error("the connection was closed by this client")]
     Closed,
-    /// One side has refused the other's certificate, or only one side speaks TLS.
+    /// One side rejected the other's certificate, or only one side uses TLS.
     #[error("TLS: {reason}")]
     #[non_exhaustive]
     Tls {
@@ -119,7 +118,7 @@ pub enum ConnectionError {
         /// The settings to check.
         remedy: &'static str,
     },
-    /// The broker or the token server has refused the credentials, or only one side speaks SASL.
+    /// The broker or the token server rejected the credentials, or only one side uses SASL.
     #[error("login: {reason}")]
     #[non_exhaustive]
     Login {
@@ -148,7 +147,7 @@ impl ConnectionError {
         }
     }
 
-    /// What a person can do about it.
+    /// A suggested fix for the user, if one is known.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Frame(_) | Self::MalformedHeader { .. } | Self::MalformedApiVersions { .. } => {
@@ -172,30 +171,30 @@ impl ConnectionError {
     }
 }
 
-/// Why a connection did not take a request. Nothing was sent.
+/// The reason why a connection did not accept a request. Nothing was sent.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum SendError {
     /// The versions are not negotiated yet.
     #[error("the connection is not ready yet")]
     NotReady,
-    /// As many requests wait for answers as the connection allows.
+    /// The connection has reached its limit of in-flight requests.
     #[error("{in_flight} requests wait for their answers already")]
     Full {
-        /// How many wait.
+        /// The number of in-flight requests.
         in_flight: usize,
     },
-    /// The broker does not take that version.
+    /// The broker does not support that version.
     #[error("{0}")]
     Unsupported(Unsupported),
-    /// The request does not fit the version.
+    /// The request cannot be encoded in that version.
     #[error("{} version {version} cannot carry the request: {reason}", .api.name())]
     Encode {
         /// The API.
         api: ApiKey,
         /// The version it was to be sent in.
         version: i16,
-        /// What the encoder says.
+        /// The encoder's error message.
         reason: String,
     },
     /// The connection is closed.
@@ -203,16 +202,16 @@ pub enum SendError {
     Closed(ConnectionError),
 }
 
-/// Why a request brought no answer that can be used.
+/// The reason why a request got no usable response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// No connection came about.
+    /// The connection could not be established.
     #[error("cannot connect to {broker}: {reason}")]
     Connect {
-        /// Whom we tried to reach.
+        /// The broker that the client tried to reach.
         broker: Broker,
-        /// Why it failed, for each address that the name stands for.
+        /// The cause for each address that the host name resolves to.
         reason: String,
     },
     /// None of the bootstrap addresses can be reached.
@@ -221,27 +220,27 @@ pub enum CallError {
         /// Each address with its reason.
         reasons: String,
     },
-    /// The connection broke before the answer came; the broker may have acted on the request.
+    /// The connection broke before the response arrived. The broker may have acted on the request.
     #[error("{} to {broker} failed: {cause}", failed_step(*.api, .cause))]
     Connection {
         /// The broker.
         broker: Broker,
         /// The API.
         api: ApiKey,
-        /// Why the connection is useless.
+        /// The connection's error.
         cause: ConnectionError,
     },
-    /// The connection did not take the request.
+    /// The connection did not accept the request.
     #[error("{} was not sent to {broker}: {cause}", .api.name())]
     Send {
         /// The broker.
         broker: Broker,
         /// The API.
         api: ApiKey,
-        /// Why.
+        /// The cause.
         cause: SendError,
     },
-    /// The answer cannot be read.
+    /// The response cannot be decoded.
     #[error("{broker} answered {} version {version} with bytes that cannot be read: {reason}", .api.name())]
     Decode {
         /// The broker.
@@ -250,37 +249,36 @@ pub enum CallError {
         api: ApiKey,
         /// The version of the exchange.
         version: i16,
-        /// What the decoder says.
+        /// The decoder's error message.
         reason: String,
     },
-    /// The broker sends the client back to the bootstrap servers (KIP-1102): what the client
-    /// knows of the cluster is of no use any more.
+    /// The broker requires a rebootstrap (KIP-1102), so the client's cached metadata is no longer valid.
     #[error("{broker} asks to begin again at the bootstrap servers")]
     Rebootstrap {
         /// The broker.
         broker: Broker,
     },
-    /// Nobody is known who could take the request.
+    /// The metadata has no broker for the request.
     #[error("{0}")]
     Unroutable(#[from] Unroutable),
-    /// The caller's time is up.
+    /// The call's timeout has expired.
     #[error("no result for {} within {waited_ms} ms{}", .api.name(), last_text(.last))]
     TimedOut {
         /// The API.
         api: ApiKey,
         /// How long the call took.
         waited_ms: u64,
-        /// What went wrong last.
+        /// The last error before the timeout.
         last: Option<Box<AdminError>>,
     },
-    /// What the caller asks for cannot be said in the version that the broker takes.
+    /// The request cannot be expressed in the version that the broker supports.
     #[error("{} version {version} of the broker cannot express the request: {reason}", .api.name())]
     Inexpressible {
         /// The API.
         api: ApiKey,
         /// The version of the exchange.
         version: i16,
-        /// What is missing in it.
+        /// The feature that this version lacks.
         reason: &'static str,
     },
 }
@@ -297,7 +295,7 @@ impl CallError {
             Self::Send { cause, .. } => match cause {
                 SendError::NotReady | SendError::Full { .. } => Disposition::Retriable,
                 SendError::Closed(cause) => match cause {
-                    // It was closed between being looked up and being used: a new one will do.
+                    // The connection closed between its lookup and its use, so a new one will work.
                     ConnectionError::Closed => Disposition::Retriable,
                     other => other.disposition(),
                 },
@@ -318,7 +316,7 @@ impl CallError {
         }
     }
 
-    /// What a person can do about it.
+    /// A suggested fix for the user, if one is known.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             // Its address came from the cluster, not from the caller.
@@ -374,7 +372,7 @@ impl CallError {
     }
 }
 
-/// What an answer, or an error, is about.
+/// The resource that a result or an error refers to.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Subject {
@@ -390,7 +388,7 @@ pub enum Subject {
     Partition {
         /// The topic's name.
         topic: String,
-        /// The partition in it.
+        /// The partition index.
         partition: i32,
     },
     /// A broker.
@@ -401,14 +399,14 @@ pub enum Subject {
     Member(String),
     /// A transactional id.
     TransactionalId(String),
-    /// A log folder of a broker.
+    /// A log directory of a broker.
     LogDir {
         /// The broker.
         broker: BrokerId,
-        /// The folder's path there.
+        /// The directory's path on that broker.
         path: String,
     },
-    /// A thing that has configs, e.g. `topic orders` or `broker 1`.
+    /// A config resource, e.g. `topic orders` or `broker 1`.
     Resource(String),
 }
 
@@ -430,18 +428,18 @@ impl fmt::Display for Subject {
     }
 }
 
-/// A broker understood a request and said no.
+/// An error code from a broker's response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub struct Refusal {
     /// The API.
     pub api: ApiKey,
-    /// Who answered, once that is known.
+    /// The broker that responded, if known.
     pub broker: Option<Broker>,
-    /// What was refused.
+    /// The resource that the error refers to.
     pub subject: Subject,
     /// Kafka's error code.
     pub code: i16,
-    /// The broker's own words.
+    /// The broker's error message.
     pub message: Option<String>,
 }
 
@@ -463,7 +461,7 @@ impl fmt::Display for Refusal {
 }
 
 impl Refusal {
-    /// A refusal with the code and the message of an answer; `None` for the code of success.
+    /// Builds the error from a response's code and message. Returns `None` if the code means success.
     pub fn from_code(
         api: ApiKey,
         subject: impl FnOnce() -> Subject,
@@ -473,7 +471,7 @@ impl Refusal {
         if code == ErrorCode::None.code() {
             return None;
         }
-        // Brokers send the general text of the code, or nothing, where they have no more to say.
+        // A broker without further details sends the code's generic text, or an empty message.
         let message = message.filter(|text| !text.is_empty()).map(str::to_owned);
         Some(Self { api, broker: None, subject: subject(), code, message })
     }
@@ -496,7 +494,7 @@ impl Refusal {
         }
     }
 
-    /// What a person can do about it.
+    /// A suggested fix for the user, if one is known.
     pub fn remedy(&self) -> Option<&'static str> {
         Some(match self.error_code()? {
             ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId => {
@@ -511,7 +509,7 @@ impl Refusal {
             ErrorCode::InvalidReplicationFactor => {
                 "ask for at most as many replicas as there are live brokers (`headwater cluster describe`)"
             }
-            // A broker also refuses names that are reserved or collide with others.
+            // A broker also rejects names that are reserved or collide with others.
             ErrorCode::InvalidTopicException if self.subject.has_valid_topic_name() => return None,
             ErrorCode::InvalidTopicException => {
                 "a topic's name has 1 to 249 letters, digits, dots, underscores and hyphens"
@@ -561,22 +559,22 @@ impl Refusal {
     }
 }
 
-/// Why an admin call failed for one of the things it was about.
+/// The reason why an admin call failed for one of its items.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum AdminError {
-    /// The request brought no usable answer.
+    /// The request got no usable response.
     #[error("{0}")]
     Call(#[from] CallError),
-    /// The broker said no.
+    /// The broker returned an error code.
     #[error("{0}")]
     Refused(#[from] Refusal),
-    /// The broker answered without a word about it.
+    /// The broker's response omits the item.
     #[error("{subject}: the broker's answer to {} does not mention it", .api.name())]
     NotAnswered {
         /// The API.
         api: ApiKey,
-        /// What was asked about.
+        /// The omitted item.
         subject: Subject,
     },
 }
@@ -591,7 +589,7 @@ impl AdminError {
         }
     }
 
-    /// What a person can do about it.
+    /// A suggested fix for the user, if one is known.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::Call(error) => error.remedy(),
@@ -600,7 +598,7 @@ impl AdminError {
         }
     }
 
-    /// Kafka's error code, where a broker sent one that this client knows.
+    /// Kafka's error code, if a broker sent one that this client knows.
     pub fn error_code(&self) -> Option<ErrorCode> {
         match self {
             Self::Refused(refusal) => refusal.error_code(),
@@ -620,7 +618,7 @@ impl AdminError {
 
 fn code_text(code: i16) -> String {
     match ErrorCode::from_code(code) {
-        // What it means to a person who has just named the topic.
+        // Use plain words for a user who has just named the topic.
         Some(known @ (ErrorCode::UnknownTopicOrPartition | ErrorCode::UnknownTopicId)) => {
             format!("does not exist [{}]", known.name())
         }

@@ -1,16 +1,16 @@
-//! The consumer as a transactional producer names it.
+//! The consumer group metadata that a transactional producer needs.
 
 use super::admin::PartitionKey;
 use headwater_types::LeaderEpoch;
 use std::collections::BTreeMap;
 
-/// A member of a group. A consumer tells it, and a transaction commits offsets in its name.
+/// A group member's identity. A consumer provides it, and a transaction commits offsets on that member's behalf.
 #[derive(Clone, Debug, Eq)]
 #[non_exhaustive]
 pub struct GroupMember {
     /// `group.id`
     pub group: String,
-    /// The coordinator knows the member by this name.
+    /// The member id at the coordinator.
     pub member_id: String,
     /// The member's epoch, or its group's generation.
     pub epoch: i32,
@@ -34,13 +34,14 @@ impl GroupMember {
         }
     }
 
-    /// Notes the leader epoch of the record before an offset. A transaction that commits this offset stores the epoch with
-    /// it, so that the next consumer notices a truncation (KIP-320). A consumer notes its own positions.
+    /// Records the leader epoch of the record before an offset. A transaction that commits this offset stores the epoch
+    /// with it, so that the next consumer detects a truncation (KIP-320). A consumer records its own positions.
     pub fn set_position(&mut self, partition: PartitionKey, offset: i64, epoch: LeaderEpoch) {
         self.positions.insert(partition, (offset, epoch));
     }
 
-    /// Notes a text that a transaction stores beside the partition's offset. Kafka Streams keeps its stream time there.
+    /// Sets the metadata that a transaction commits with the partition's offset. Kafka Streams keeps its stream time
+    /// there.
     pub fn set_metadata(&mut self, partition: PartitionKey, metadata: String) {
         self.metadata.insert(partition, metadata);
     }
@@ -57,7 +58,7 @@ impl GroupMember {
     }
 }
 
-/// A member stays the same while it reads on.
+/// Equality ignores positions and metadata, so a member stays equal to itself while it consumes.
 impl PartialEq for GroupMember {
     fn eq(&self, other: &Self) -> bool {
         let Self { group, member_id, epoch, instance_id, positions: _, metadata: _ } = self;

@@ -1,13 +1,13 @@
-//! Bytes of a connection in, whole frames out.
+//! Splits a connection's bytes into whole frames.
 //!
-//! A frame leaves as a slice of the buffer it arrived in, so records in a Fetch answer are never
-//! copied. The length that a peer claims is checked against a cap before anything is reserved.
+//! A frame is returned as a slice of the receive buffer, so the records in a Fetch response are never copied. A frame's
+//! declared length is checked against a limit before any memory is reserved.
 
 use super::limits::{READ_BYTES, RESERVED_BYTES_MAX};
 use bytes::{Buf, Bytes, BytesMut};
 use headwater_protocol::frame::{FrameError, FrameLen, PREFIX_BYTES};
 
-/// What has arrived and is not yet a whole frame.
+/// The receive buffer, with the bytes that do not yet form a whole frame.
 #[derive(Debug)]
 pub struct Inbox {
     buffer: BytesMut,
@@ -17,13 +17,13 @@ pub struct Inbox {
 }
 
 impl Inbox {
-    /// An empty inbox that refuses frames of more than `limit_bytes`. Between frames it holds room
-    /// for one small read at most.
+    /// An empty inbox that rejects frames of more than `limit_bytes`. Between frames it keeps space for at most one
+    /// small read.
     pub fn new(limit_bytes: usize) -> Self {
         Self { buffer: BytesMut::new(), expected: None, limit_bytes }
     }
 
-    /// Where the shell reads into: room for the rest of the frame under way, or for a small read.
+    /// The buffer that the shell reads into, with space for the rest of the current frame or for a small read.
     pub fn space(&mut self) -> &mut BytesMut {
         let missing = match self.expected {
             Some(length) => length.saturating_sub(self.buffer.len()).min(RESERVED_BYTES_MAX),
@@ -41,10 +41,10 @@ impl Inbox {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// The next whole frame without its length, if it is there.
+    /// The next complete frame without its length prefix, if it has arrived.
     ///
     /// # Errors
-    /// When the length is none that the connection takes; the connection is useless then.
+    /// If the length is negative or above the limit. The connection is then unusable.
     pub fn next_frame(&mut self) -> Result<Option<Bytes>, FrameError> {
         let length = match self.expected {
             Some(length) => length,
@@ -64,13 +64,13 @@ impl Inbox {
         self.expected = None;
         let frame = self.buffer.split_to(length).freeze();
         if self.buffer.is_empty() {
-            // Let go of the memory: it belongs to the frame now, and an idle connection keeps none.
+            // Release the buffer: it belongs to the frame now, and an idle connection keeps none.
             self.buffer = BytesMut::new();
         }
         Ok(Some(frame))
     }
 
-    /// Bytes of a frame that has begun and not ended.
+    /// The buffered bytes of an incomplete frame.
     pub fn pending_bytes(&self) -> usize {
         self.buffer.len()
     }

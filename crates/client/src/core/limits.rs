@@ -1,34 +1,34 @@
 //! Every bound of the client core, in one place.
 
-/// Bytes of one answer that a client takes by default; Kafka's own `socket.request.max.bytes` for
-/// the other direction. A broker that claims more is not believed.
+/// The default maximum size of a response, equal to Kafka's `socket.request.max.bytes` for requests. A larger declared
+/// length is rejected.
 pub const RESPONSE_BYTES_MAX: usize = 100 * 1024 * 1024;
 
-/// Requests that may wait for their answers on one connection.
+/// The maximum number of in-flight requests on one connection.
 pub const IN_FLIGHT_MAX: usize = 256;
 
-/// Bytes of requests that may wait for the socket of one connection; a request is taken while
-/// fewer wait, so one large request always fits.
+/// The limit for unsent request bytes on one connection. A request is accepted while the queue is below it, so one
+/// large request always fits.
 pub const OUTBOX_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Bytes asked from the socket at a time while the length of the next frame is unknown.
+/// The size of a socket read while the next frame's length is unknown.
 pub const READ_BYTES: usize = 8 * 1024;
 
 /// Bytes of one frame that are reserved ahead of their arrival; a longer frame grows as its bytes
 /// come, so that a claimed length alone costs little.
 pub const RESERVED_BYTES_MAX: usize = 4 * 1024 * 1024;
 
-/// How long a broker may ask for silence: several times what Kafka's quotas ever ask for.
+/// The longest throttle time that the client honours. It is several times what Kafka's quotas ever impose.
 pub const THROTTLE_MS_MAX: u64 = 60_000;
 
 /// How long a connection may be idle by default (`connections.max.idle.ms`): a minute less than
 /// Kafka's brokers allow.
 pub const IDLE_MS_MAX: u64 = 9 * 60 * 1_000;
 
-/// The same for an admin client, as in Java.
+/// The default idle timeout of an admin client, as in Java.
 pub const ADMIN_IDLE_MS_MAX: u64 = 5 * 60 * 1_000;
 
-/// Topics that one Metadata, CreateTopics or DescribeTopicPartitions request names.
+/// The most topics in one Metadata, CreateTopics or DescribeTopicPartitions request.
 pub const KEYS_PER_REQUEST_MAX: usize = 1_000;
 
 /// Partitions that one page of DescribeTopicPartitions asks for: Kafka's own default limit

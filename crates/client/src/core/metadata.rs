@@ -1,4 +1,4 @@
-//! The Metadata request in the shape that a version wants.
+//! Builds the Metadata request for each version.
 
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataRequestTopic};
 use headwater_protocol::wire::Str;
@@ -12,8 +12,8 @@ pub enum MetadataRequestFor {
     AllTopics,
     /// These topics, by name.
     Topics(Vec<String>),
-    /// These topics, by name; those that are missing are created where the brokers allow it
-    /// (`auto.create.topics.enable`). What Kafka's producers ask.
+    /// These topics, by name. Missing ones are created if the brokers allow it (`auto.create.topics.enable`). Kafka's
+    /// producers send this form.
     TopicsToWrite(Vec<String>),
 }
 
@@ -29,7 +29,7 @@ pub fn metadata_request(asked: &MetadataRequestFor, version: i16) -> MetadataReq
             .collect()
     };
     let topics = match asked {
-        // Version 0 knows no way to ask for none: an empty list means every topic there.
+        // In version 0 an empty list means all topics, and there is no way to request none.
         MetadataRequestFor::AllTopics if version == 0 => Some(Vec::new()),
         MetadataRequestFor::AllTopics => None,
         MetadataRequestFor::NoTopics => Some(Vec::new()),
@@ -40,7 +40,7 @@ pub fn metadata_request(asked: &MetadataRequestFor, version: i16) -> MetadataReq
     let create = matches!(asked, MetadataRequestFor::TopicsToWrite(_));
     MetadataRequest {
         topics,
-        // The field begins with version 4; before, the broker's own setting rules.
+        // The field exists since version 4. Before that, only the broker's setting applies.
         allow_auto_topic_creation: create || version < 4,
         ..Default::default()
     }

@@ -5,8 +5,8 @@
 pub struct MirrorOrigin {
     /// The mirror's name. It is empty once the mirror is deleted.
     pub mirror: String,
-    /// The source has the same records at the same offsets.
+    /// The id of the source cluster, which has the same records at the same offsets.
     pub source_cluster_id: String,
-    /// Whether the topic still refuses writes.
+    /// Whether the topic still rejects writes.
     pub is_read_only: bool,
 }

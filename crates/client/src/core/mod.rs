@@ -1,10 +1,10 @@
-//! The client without I/O: bytes, answers and the time go in; frames, events and decisions come
-//! out. Nothing here opens a socket, reads a clock or draws a random number, so the same code runs
-//! in the tokio shell, inside the broker (which reaches other brokers with it) and in simulation.
+//! The client without I/O. Bytes, responses and the time go in; frames, events and decisions come out. Nothing here
+//! opens a socket, reads a clock or draws a random number, so the same code runs in the tokio shell, inside the broker
+//! (which reaches other brokers with it) and in simulation.
 //!
-//! Start with [`Connection`]: one connection's protocol. [`Cluster`] is what Metadata answers have
-//! said, [`Destination`] says who must get a request, [`Run`] drives an [`Operation`] (one admin
-//! call over many topics, partitions or resources) through routing, retries and back-off.
+//! Start with [`Connection`], which is one connection's protocol. [`Cluster`] is the cached metadata, and
+//! [`Destination`] says which broker must get a request. [`Run`] drives an [`Operation`] (one admin call over many
+//! topics, partitions or resources) through routing, retries and backoff.
 
 mod address;
 pub mod admin;

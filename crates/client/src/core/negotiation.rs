@@ -1,8 +1,8 @@
-//! The first exchange on a connection: which versions does the broker take?
+//! API version negotiation, the first exchange on a connection.
 //!
-//! The client asks with its newest ApiVersions. A broker that does not know that version answers
-//! in the layout of version 0 with UNSUPPORTED_VERSION and the range it takes (KIP-511); the
-//! client then asks once more, within that range.
+//! The client sends its newest ApiVersions. A broker that does not support that version responds in the layout of
+//! version 0, with UNSUPPORTED_VERSION and its supported range (KIP-511). The client then retries once, within that
+//! range.
 
 use super::codec::{ApiVersionsAnswer, decode_api_versions};
 use super::error::ConnectionError;
@@ -13,16 +13,16 @@ use headwater_protocol::messages::api_versions::ApiVersionsRequest;
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 
-/// What an ApiVersions answer leads to.
+/// The next step after an ApiVersions response.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Ask again in this version.
+    /// Retry with this version.
     AskAgain(i16),
-    /// Both sides know each other.
+    /// The negotiation is complete.
     Agreed(BrokerVersions),
 }
 
-/// The exchange under way.
+/// A negotiation in progress.
 #[derive(Debug)]
 pub(super) struct Negotiation {
     version: i16,
@@ -34,7 +34,7 @@ impl Negotiation {
         Self { version: *<ApiVersionsRequest as Request>::VERSIONS.end(), downgraded: false }
     }
 
-    /// The version to ask in.
+    /// The version of the next ApiVersions request.
     pub(super) fn version(&self) -> i16 {
         self.version
     }
@@ -48,7 +48,7 @@ impl Negotiation {
         }
     }
 
-    /// Takes the body of an answer to the request in the version asked last.
+    /// Handles the body of the response to the last ApiVersions request.
     pub(super) fn answered(&mut self, body: Bytes) -> Result<Step, ConnectionError> {
         let response = match decode_api_versions(body, self.version)? {
             ApiVersionsAnswer::Versions(response) => response,
@@ -58,7 +58,7 @@ impl Negotiation {
         if code == ErrorCode::None.code() {
             return Ok(Step::Agreed(BrokerVersions::from_response(&response)));
         }
-        // Some brokers refuse the software name of version 3 in their own ways; version 2 has none.
+        // Some brokers reject the software name of version 3 by their own rules. Version 2 has no such field.
         if code == ErrorCode::InvalidRequest.code() && self.version >= 3 && !self.downgraded {
             return self.downgrade(Some(VersionRange { min: 0, max: 2 }));
         }
@@ -70,11 +70,11 @@ impl Negotiation {
             min: *<ApiVersionsRequest as Request>::VERSIONS.start(),
             max: *<ApiVersionsRequest as Request>::VERSIONS.end(),
         };
-        // A broker from before KIP-511 names no range: it knows version 0.
+        // A broker from before KIP-511 sends no range, but supports version 0.
         let theirs = theirs.unwrap_or(VersionRange { min: 0, max: 0 });
         let version = ours.max.min(theirs.max);
         let common = version >= ours.min.max(theirs.min);
-        // The broker has just refused a version: only a lower one can bring us further.
+        // The broker has just rejected a version, so only a lower one can succeed.
         if self.downgraded || !common || version >= self.version {
             return Err(ConnectionError::NoCommonApiVersions { ours, theirs });
         }

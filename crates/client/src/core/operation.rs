@@ -1,10 +1,9 @@
-//! One call about many things: routed, batched a broker, retried until all are settled.
+//! One call with many keys, which are routed, batched by broker, and retried until each has a result.
 //!
-//! An [`Operation`] says what the keys are (topics, partitions, config resources), who must get
-//! each, how a request for several is built and what an answer means for each. [`Run`] does the
-//! rest: it groups keys by broker, asks for fresh metadata when a leader or the controller has
-//! moved, backs off, gives up at the deadline. It does no I/O: it says what to do next
-//! ([`Action`]) and is told what came of it.
+//! An [`Operation`] defines the keys (topics, partitions, config resources), the destination of each, how to build a
+//! request for several, and how to interpret the response. [`Run`] does the rest: it groups keys by broker, refreshes
+//! metadata when a leader or the controller has moved, backs off, and gives up at the deadline. It does no I/O: it
+//! returns the next [`Action`], and the shell reports the outcome.
 
 use super::cluster::Cluster;
 use super::error::{AdminError, Broker, CallError, Disposition, Refusal, Subject};
@@ -18,28 +17,28 @@ use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// What an answer says about each of the keys that it was asked for.
+/// A response's result for each requested key.
 pub type Answers<O> = Vec<(<O as Operation>::Key, Result<<O as Operation>::Value, Refusal>)>;
 
-/// What one admin call is.
+/// The definition of one admin call.
 pub trait Operation: Sized + Send + Sync + 'static {
-    /// What it is about: a topic's name, a partition, a config resource.
+    /// One item of the call, such as a topic name, a partition or a config resource.
     type Key: Ord + Clone + Send + Sync + 'static;
-    /// What comes back for each.
+    /// The result for each key.
     type Value: Send + 'static;
-    /// The request that carries some of them.
+    /// The request that carries a batch of keys.
     type Request: Request<Response: Send> + Send + Sync + 'static;
 
-    /// Everything the call is about.
+    /// All keys of the call.
     fn keys(&self) -> Vec<Self::Key>;
 
-    /// How errors name a key.
+    /// The subject that error messages use for a key.
     fn subject(&self, key: &Self::Key) -> Subject;
 
-    /// Who must get a key.
+    /// The broker that a key must be sent to.
     fn destination(&self, key: &Self::Key) -> Destination;
 
-    /// The highest version to send, where newer ones ask in another way.
+    /// The highest version to send, for calls whose newer versions need a different request.
     fn version_max(&self) -> i16 {
         i16::MAX
     }
@@ -52,10 +51,10 @@ pub trait Operation: Sized + Send + Sync + 'static {
     /// Builds the request for some keys in a version.
     ///
     /// # Errors
-    /// What the version lacks to express them.
+    /// Names the feature that the version lacks for these keys.
     fn request(&self, keys: &[Self::Key], version: i16) -> Result<Self::Request, &'static str>;
 
-    /// What an answer says about each of the keys it was asked for.
+    /// Extracts each requested key's result from a response.
     fn answered(
         &self,
         keys: &[Self::Key],
@@ -63,18 +62,18 @@ pub trait Operation: Sized + Send + Sync + 'static {
         version: i16,
     ) -> Answers<Self>;
 
-    /// How long the broker asked this client to be quiet.
+    /// The response's throttle time.
     fn throttle_ms(&self, response: &<Self::Request as Request>::Response) -> i32 {
         response.throttle_time_ms()
     }
 
-    /// What to do about a refusal. The default tries again whatever Kafka's clients retry.
+    /// Decides how to handle an error code. The default retries the errors that Kafka's clients retry.
     fn advice(&self, refusal: &Refusal) -> Advice {
         advice_for(refusal.code)
     }
 }
 
-/// The part of an [`Operation`] that is the same for all calls about one thing: its destination, and its name in errors.
+/// Implements `Key`, `keys`, `subject` and `destination` for an [`Operation`] with a single key.
 macro_rules! single_key {
     ($destination:ident, |$call:pat_param| $subject:expr) => {
         type Key = ();
@@ -107,7 +106,7 @@ pub(crate) fn answer<O: Operation>(
     (key, refusal.map_or(Ok(value), Err))
 }
 
-/// The same refusal for all keys, if the response as a whole has an error.
+/// The same error for all keys, if the response has a top-level error.
 pub(crate) fn refused_whole<O: Operation>(
     operation: &O,
     keys: &[O::Key],
@@ -122,8 +121,8 @@ pub(crate) fn refused_whole<O: Operation>(
     keys.iter().map(refused).collect()
 }
 
-/// The advice for calls that the controller carries out: it is asked again when it moved or is
-/// busy, but a topic it does not know, or a change it could not finish in time, is reported.
+/// The retry policy for controller calls. Retries if the controller has moved or throttles the call. Other errors, such
+/// as an unknown topic or a timeout, are final.
 pub(crate) fn controller_advice(refusal: &Refusal) -> Advice {
     match refusal.error_code() {
         Some(ErrorCode::NotController | ErrorCode::ThrottlingQuotaExceeded) => {
@@ -136,51 +135,51 @@ pub(crate) fn controller_advice(refusal: &Refusal) -> Advice {
 /// How long and how often a [`Run`] tries.
 #[derive(Clone, Copy, Debug)]
 pub struct RunPolicy {
-    /// When the caller's time is up.
+    /// The call's deadline.
     pub deadline_ms: u64,
-    /// Attempts for a key whose broker cannot be reached, or breaks the connection; the last
-    /// failure is reported then. A broker that answers "not yet" is asked until the deadline.
+    /// The most attempts for a key whose broker is unreachable or drops the connection. The last failure is then
+    /// reported. A retriable error response is retried until the deadline.
     pub attempts_max: u32,
-    /// Attempts while no bootstrap address can be reached: a person who mistyped one wants to know
-    /// at once, a service that starts before its broker waits.
+    /// The most attempts while no bootstrap address is reachable. A user who mistyped one wants an immediate error, but
+    /// a service that starts before its broker should wait.
     pub bootstrap_attempts_max: u32,
-    /// Attempts for a key whose topic nobody knows: a fresh topic takes a moment to be known by
-    /// every broker, a mistyped one never is.
+    /// The most attempts for a key with an unknown topic. A new topic takes a moment to reach every broker, but a
+    /// mistyped one never appears.
     pub unknown_attempts_max: u32,
-    /// Waits between attempts.
+    /// The backoff between attempts.
     pub backoff: BackoffPolicy,
-    /// Seed of their jitter.
+    /// The seed of the backoff's jitter.
     pub seed: u64,
 }
 
-/// Names one request of a [`Run`].
+/// Identifies one request of a [`Run`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CallId(u64);
 
-/// What a [`Run`] wants done next.
+/// The next action that a [`Run`] needs from its shell.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Action<K> {
-    /// Build the operation's request for these keys, send it there, report to [`Run::answered`].
+    /// Build the operation's request for these keys, send it to `route`, and report the outcome to [`Run::answered`].
     Send {
-        /// To be handed back with the outcome.
+        /// The id to pass back with the outcome.
         call: CallId,
-        /// Who gets it.
+        /// The broker to send the request to.
         route: Route,
-        /// What it is about.
+        /// The keys in the request.
         keys: Arc<[K]>,
     },
     /// Ask any broker for metadata, then call [`Run::refreshed`].
     Refresh(MetadataRequestFor),
-    /// Ask any broker who coordinates these groups, then call [`Run::refreshed`].
+    /// Look up the coordinators of these groups at any broker, then call [`Run::refreshed`].
     FindCoordinators(Vec<String>),
-    /// Nothing before that time, unless something under way ends earlier.
+    /// Wait until this time, or until an in-flight request completes.
     Wait {
-        /// On the clock of `now_ms`.
+        /// The time to wake up, on the same clock as `now_ms`.
         until_ms: u64,
     },
-    /// Everything is under way.
+    /// Wait for an in-flight request to complete.
     Await,
-    /// Every key is settled: take the results with [`Run::finish`].
+    /// Every key has a result. Take the results with [`Run::finish`].
     Done,
 }
 
@@ -197,7 +196,7 @@ enum Refresh {
     UnderWay,
 }
 
-/// An operation on its way.
+/// An operation in progress.
 #[derive(Debug)]
 pub struct Run<O: Operation> {
     operation: Arc<O>,
@@ -210,7 +209,7 @@ pub struct Run<O: Operation> {
     under_way: BTreeMap<CallId, BTreeMap<O::Key, Waiting>>,
     settled: BTreeMap<O::Key, Result<O::Value, AdminError>>,
     next_call: u64,
-    /// A broker that may be cut off, until the shell has taken it.
+    /// A broker that may be isolated from its cluster. It is kept here until the shell takes it.
     doubted: Option<Broker>,
 }
 
@@ -237,7 +236,7 @@ impl<O: Operation> Run<O> {
         }
     }
 
-    /// What to do now. Call it again until it says to wait.
+    /// Returns the next action. Call it repeatedly until the action is to wait.
     pub fn poll(&mut self, now_ms: u64, cluster: &Cluster) -> Action<O::Key> {
         if now_ms >= self.policy.deadline_ms {
             self.time_is_up(now_ms);
@@ -265,7 +264,7 @@ impl<O: Operation> Run<O> {
         }
     }
 
-    /// What was wanted to be known was fetched, or could not be.
+    /// Reports the outcome of a metadata refresh or coordinator lookup.
     pub fn refreshed(&mut self, now_ms: u64, outcome: Result<(), CallError>) {
         self.refresh = Refresh::Fresh;
         if let Err(error) = outcome {
@@ -274,7 +273,7 @@ impl<O: Operation> Run<O> {
         }
     }
 
-    /// A request was answered in `version` by `broker`, or failed.
+    /// Reports a request's outcome: the broker, version and response, or an error.
     pub fn answered(
         &mut self,
         now_ms: u64,
@@ -291,7 +290,7 @@ impl<O: Operation> Run<O> {
         let asked: Vec<O::Key> = keys.keys().cloned().collect();
         let mut again = BTreeMap::new();
         for (key, outcome) in self.operation.answered(&asked, response, version) {
-            // An answer about something that was not asked is no answer.
+            // Ignore results for keys that were not requested.
             let Some(waiting) = keys.remove(&key) else { continue };
             match outcome {
                 Ok(value) => {
@@ -331,22 +330,23 @@ impl<O: Operation> Run<O> {
         }
     }
 
-    /// The broker that the client should avoid after the last answer.
+    /// The broker that the client should avoid after the last response.
     pub(crate) fn take_doubted(&mut self) -> Option<Broker> {
         self.doubted.take()
     }
 
-    /// What came of each key.
+    /// The result for each key.
     pub fn finish(self) -> BTreeMap<O::Key, Result<O::Value, AdminError>> {
         self.settled
     }
 
-    /// When the caller's time is up.
+    /// The call's deadline.
     pub fn deadline_ms(&self) -> u64 {
         self.policy.deadline_ms
     }
 
-    /// Takes keys that go to one broker out of the waiting ones, or settles what has no route.
+    /// Takes a batch of waiting keys that share a broker. If no key has a route, requests a refresh and counts an
+    /// attempt for each.
     fn send_some(&mut self, now_ms: u64, cluster: &Cluster) -> Option<Action<O::Key>> {
         let mut route = None;
         let mut keys = Vec::new();
@@ -373,7 +373,7 @@ impl<O: Operation> Run<O> {
             return Some(Action::Send { call, route, keys: keys.into() });
         }
         self.refresh = self.refresh.wanted();
-        // The first look at an empty picture is no failure.
+        // Do not back off on the first attempt, because the metadata may simply not be loaded yet.
         let first = self.waiting.values().all(|waiting| waiting.attempts == 0);
         if !first {
             self.back_off(now_ms);
@@ -408,14 +408,14 @@ impl<O: Operation> Run<O> {
         }
         let most = match &error {
             AdminError::Call(CallError::NoBootstrap { .. }) => self.policy.bootstrap_attempts_max,
-            // What was known before this call may be old: the cluster is asked once more.
+            // The cached error may predate this call, so look the coordinator up once more.
             AdminError::Call(CallError::Unroutable(Unroutable::NoCoordinator { .. }))
                 if error.disposition() == Disposition::Fatal =>
             {
                 2
             }
             error if is_unknown(error) => self.policy.unknown_attempts_max,
-            // The broker is there and asks for patience: only the caller's time ends that.
+            // The broker returned a retriable error, so only the deadline limits the retries.
             AdminError::Refused(_) => u32::MAX,
             _ => self.policy.attempts_max,
         };
@@ -443,7 +443,7 @@ impl<O: Operation> Run<O> {
         }
     }
 
-    /// What is needed to route the waiting keys: coordinators, or leaders of topics.
+    /// The lookup that the waiting keys need for routing: coordinators, or topic leaders.
     fn knowledge_wanted(&self) -> Action<O::Key> {
         let mut topics = BTreeSet::new();
         let mut groups = BTreeSet::new();
@@ -469,8 +469,8 @@ impl<O: Operation> Run<O> {
 }
 
 impl Refresh {
-    /// One that is under way may have started too early to count, but another would flood the
-    /// broker; the next failure asks again.
+    /// Requests a refresh, unless one is in flight. That one may have started too early, but a second would flood the
+    /// broker, and the next failure requests another.
     fn wanted(self) -> Self {
         match self {
             Self::Fresh | Self::Wanted => Self::Wanted,

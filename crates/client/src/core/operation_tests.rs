@@ -1,4 +1,4 @@
-//! What a run wants done, and what it makes of the outcomes.
+//! Tests of the actions that a `Run` requests, and of how it handles their outcomes.
 
 use super::*;
 use crate::core::ConnectionError;
@@ -232,7 +232,7 @@ fn attempts_are_bounded_apart_for_an_unreachable_cluster() {
     assert_eq!(run.poll(0, &Cluster::default()), topic_t());
     run.refreshed(0, Err(unreachable.clone()));
     let outcome = run.finish().into_values().next();
-    // The look at the empty picture was the first attempt, this the second of two.
+    // Routing with empty metadata was the first attempt, and the failed refresh the second of two.
     assert_eq!(outcome, Some(Err(AdminError::Call(unreachable))));
 }
 
@@ -320,7 +320,7 @@ fn the_controller_is_looked_up_again_when_it_moved_and_obeyed_when_it_refuses() 
     assert_eq!(run.poll(until_ms, &cluster), Action::Refresh(MetadataRequestFor::NoTopics));
     run.refreshed(until_ms, Ok(()));
     let (call, ..) = sent(&mut run, until_ms, &cluster);
-    // A throttled change is made when the broker said it may be.
+    // A throttled change is retried after the throttle time.
     run.answered(until_ms, call, Ok((broker(3), 7, created(89, 5_000))));
     assert_eq!(run.poll(until_ms, &cluster), Action::Wait { until_ms: until_ms + 5_000 });
     let (call, ..) = sent(&mut run, until_ms + 5_000, &cluster);
@@ -333,8 +333,8 @@ fn the_controller_is_looked_up_again_when_it_moved_and_obeyed_when_it_refuses() 
 }
 
 proptest! {
-    /// Whatever brokers answer and however connections fail, every key is settled exactly once,
-    /// by the deadline, and nothing is sent after it.
+    /// For any responses and connection failures, every key gets exactly one result by the deadline, and nothing is
+    /// sent after it.
     #[test]
     fn every_key_is_settled_in_time(
         count in 1i32..20,
@@ -371,7 +371,7 @@ proptest! {
                 Action::Await => prop_assert!(!under_way.is_empty() || refreshing),
                 Action::FindCoordinators(_) => prop_assert!(false, "no groups are asked for"),
             }
-            // Something under way ends, one way or another.
+            // One in-flight request or refresh completes, successfully or not.
             let &(outcome, which, pause_ms) = choices.next().unwrap();
             now_ms += pause_ms;
             if refreshing && (outcome == 0 || under_way.is_empty()) {

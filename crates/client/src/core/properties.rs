@@ -1,14 +1,14 @@
-//! The settings of a client by the names that they have in Java's.
+//! A client's settings under the Java client's config names.
 
 use super::{ClientConfig, ConfigError, parse_bootstrap};
 use headwater_protocol::wire::Str;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Puts a value in its place, or says what is expected.
+/// Parses a value into the config, or returns a description of the valid values.
 pub type SetClient = fn(&mut ClientConfig, &str) -> Result<(), &'static str>;
 
-/// The settings that every kind of client has, and what each does.
+/// The settings that all kinds of client share, each with its setter.
 pub const CLIENT_SETTINGS: &[(&str, SetClient)] = &[
     ("bootstrap.servers", |config, value| {
         config.bootstrap = parse_bootstrap(value).map_err(|_| "HOST:PORT,...")?;
@@ -42,8 +42,8 @@ pub const CLIENT_SETTINGS: &[(&str, SetClient)] = &[
     ("retry.backoff.max.ms", |config, value| number(value).map(|ms| config.backoff.max_ms = ms)),
 ];
 
-/// What every kind of client has in Java and changes nothing here, with the value that says what is so
-/// in any case.
+/// Settings that all Java clients have but that have no effect here, each with the value that matches this client's
+/// fixed behaviour.
 const WITHOUT_EFFECT: &[(&str, &str)] = &[
     ("client.dns.lookup", "use_all_dns_ips"),
     ("enable.metrics.push", "false"),
@@ -61,9 +61,8 @@ const WITHOUT_EFFECT: &[(&str, &str)] = &[
 const PLAINTEXT: &str =
     "this config is for PLAINTEXT connections; the client's own from_properties takes TLS and SASL";
 
-/// What becomes of a setting that every kind of client has in Java, and that sets nothing here: it is
-/// passed over with a warning, or refused where nobody must believe that he has it. `None` for all
-/// others.
+/// Handles a setting that all Java clients have but that has no effect here. It is ignored with a warning, or rejected
+/// if users must not believe that it applies. Returns `None` for any other setting.
 pub fn setting_without_effect(name: &str, value: &str) -> Option<Result<(), ConfigError>> {
     let refused = |missing| Some(Err(ConfigError::not_supported(name, missing)));
     match name {
@@ -81,8 +80,8 @@ pub fn setting_without_effect(name: &str, value: &str) -> Option<Result<(), Conf
     }
 }
 
-/// Says in the log that a setting is taken and changes nothing, so that nobody relies on it. Here and
-/// not in a shell, since only who reads the settings knows that there was one.
+/// Warns that a setting is accepted but has no effect, so that users do not rely on it. The core logs this rather than
+/// a shell, because only the parser sees the setting.
 pub fn warn_without_effect(name: &str) {
     #[cfg(feature = "net")]
     tracing::warn!(setting = name, "this setting has no effect");
@@ -90,8 +89,8 @@ pub fn warn_without_effect(name: &str) {
     let _ = name;
 }
 
-/// Whether a client waits equally long before each attempt to connect: as in Java, that is so where
-/// `reconnect.backoff.ms` is set without `reconnect.backoff.max.ms`.
+/// Whether the reconnect backoff is constant. As in Java, it is if `reconnect.backoff.ms` is set without
+/// `reconnect.backoff.max.ms`.
 pub fn reconnects_evenly<K: AsRef<str>, V>(properties: &[(K, V)]) -> bool {
     let has = |wanted| properties.iter().any(|(name, _)| name.as_ref() == wanted);
     has("reconnect.backoff.ms") && !has("reconnect.backoff.max.ms")
@@ -100,14 +99,14 @@ pub fn reconnects_evenly<K: AsRef<str>, V>(properties: &[(K, V)]) -> bool {
 /// Reads `connections.max.idle.ms`; a negative number leaves connections open, as in Java.
 ///
 /// # Errors
-/// What is expected instead.
+/// A description of the valid values.
 pub fn idle_ms(value: &str) -> Result<u64, &'static str> {
     let ms: i64 = number(value)?;
     Ok(u64::try_from(ms).unwrap_or(u64::MAX))
 }
 
 impl ClientConfig {
-    /// Settings by their names in Java's admin client.
+    /// Builds a config from settings with the names of Java's admin client.
     ///
     /// ```
     /// use headwater_client::ClientConfig;
@@ -123,7 +122,7 @@ impl ClientConfig {
     /// ```
     ///
     /// # Errors
-    /// The first setting that does not exist, is not supported, or has no such value.
+    /// The first setting that is unknown, is not supported, or has an invalid value.
     pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigError> {
@@ -135,7 +134,7 @@ impl ClientConfig {
         if reconnects_evenly(&properties) {
             config.reconnect_backoff.max_ms = config.reconnect_backoff.initial_ms;
         }
-        // As in Java: a long request timeout makes the time of a call longer by itself.
+        // As in Java, a long request timeout raises the default call timeout.
         if config.call_timeout < config.request_timeout {
             if properties.iter().any(|(name, _)| name.as_ref() == "default.api.timeout.ms") {
                 let what = "default.api.timeout.ms must not be less than request.timeout.ms";
@@ -157,7 +156,7 @@ impl ClientConfig {
                 self.attempts_max = retries.saturating_add(1);
                 Ok(())
             }
-            // Admin calls ask for what they need when they need it.
+            // Admin calls fetch metadata on demand.
             "metadata.max.age.ms" => {
                 warn_without_effect(name);
                 Ok(())

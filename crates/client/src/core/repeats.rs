@@ -1,38 +1,38 @@
-//! Decides when a client asks another broker about the cluster.
+//! Decides when a client requests metadata from a different broker.
 //!
-//! A broker that is cut off from the controllers goes on to name itself as leader and coordinator. A client that has no
-//! other connection would ask it for as long as the cut lasts, although the other brokers have taken over.
+//! A broker that is isolated from the controllers keeps reporting itself as leader and coordinator. A client with no
+//! other connection would keep asking it for as long as the isolation lasts, although other brokers have taken over.
 //!
 //! A request that needs the other nodes fails at such a broker, often only after the request timeout. The client then
-//! *doubts* the broker: for a while it takes each request for any broker to another one.
+//! marks the broker as suspect (`doubt`): for a while, requests that may go to any broker go to another one.
 
 use super::error::{AdminError, Broker, CallError, ConnectionError};
 use headwater_types::{BrokerId, ErrorCode};
 
-/// Answers in a row without news before another broker is asked.
+/// The number of consecutive responses without a change before the client asks another broker.
 const REPEATS_MIN: u32 = 2;
 
-/// The least time from the first of them to that question, in ms. The other broker may be the one that has failed, so
-/// asking it must stay rare.
+/// The minimum time from the first unchanged response until the client asks another broker, in ms. That broker may be
+/// the failed one, so this must stay rare.
 const REPEATS_MS_MIN: u64 = 2_000;
 
-/// How long a client avoids a broker that it doubts, in ms. It outlasts the default pause before a retry.
+/// How long a client avoids a suspect broker, in ms. This is longer than the default retry backoff.
 const DOUBT_MS: u64 = 5_000;
 
-/// The answers about the cluster that have brought no news.
+/// Counts consecutive responses that left the cached metadata unchanged.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Repeats {
     count: u32,
     since_ms: u64,
     /// How often another broker was asked.
     turns: usize,
-    /// The broker that has failed last. The client does not know the id of a bootstrap server.
+    /// The broker that failed last. `None` for a bootstrap server, whose id the client does not know.
     doubted: Option<BrokerId>,
     doubted_until_ms: u64,
 }
 
 impl Repeats {
-    /// An answer has come.
+    /// Records a response, and whether it changed the metadata.
     pub fn note(&mut self, is_news: bool, now_ms: u64) {
         if self.count == 0 {
             self.since_ms = now_ms;
@@ -40,7 +40,7 @@ impl Repeats {
         self.count = if is_news { 0 } else { self.count.saturating_add(1) };
     }
 
-    /// If the next question is for another broker: a number that chooses it, counted in a circle.
+    /// If the next metadata request should go to another broker, returns a round-robin counter that selects it.
     pub fn take_turn(&mut self, now_ms: u64) -> Option<usize> {
         if self.count < REPEATS_MIN || now_ms.saturating_sub(self.since_ms) < REPEATS_MS_MIN {
             return None;
@@ -49,17 +49,17 @@ impl Repeats {
         Some(self.turns)
     }
 
-    /// A broker may be cut off.
+    /// Marks a broker as possibly isolated.
     pub(crate) fn doubt(&mut self, broker: Option<BrokerId>, now_ms: u64) {
         (self.doubted, self.doubted_until_ms) = (broker, now_ms.saturating_add(DOUBT_MS));
     }
 
-    /// Whether this may be the broker that the client doubts. Each bootstrap server may be.
+    /// Whether this may be the suspect broker. Any bootstrap server may be.
     pub(crate) fn is_doubted(&self, broker: Option<BrokerId>, now_ms: u64) -> bool {
         now_ms < self.doubted_until_ms && (broker.is_none() || broker == self.doubted)
     }
 
-    /// If the client doubts this broker: a number that chooses another one, counted in a circle.
+    /// If this broker is suspect, returns a round-robin counter that selects another one.
     pub(crate) fn avoid(&mut self, broker: Option<BrokerId>, now_ms: u64) -> Option<usize> {
         self.is_doubted(broker, now_ms).then(|| {
             self.turns = self.turns.wrapping_add(1);
@@ -68,7 +68,7 @@ impl Repeats {
     }
 }
 
-/// The broker of an error that a cut-off broker would cause.
+/// The error's broker, if an isolated broker would cause this error.
 pub(crate) fn suspect(error: &AdminError) -> Option<&Broker> {
     match (error, error.error_code()) {
         (

@@ -1,13 +1,12 @@
-//! When to try again: back-off with jitter from a seed, and what an error code advises.
+//! Retries: backoff with seeded jitter, and which error codes are retriable.
 
 use headwater_types::{ErrorCode, Retry, SplitMix64};
 
-/// Waiting times that grow from `initial_ms` to `max_ms`, spread by up to a fifth so that clients
-/// which failed together do not return together (KIP-580). Where `max_ms` is not above `initial_ms` it is
-/// the wait each time.
+/// A backoff that grows from `initial_ms` to `max_ms`, with up to 20 % jitter so that clients that failed together do
+/// not retry together (KIP-580). If `max_ms` is not above `initial_ms`, every wait is `max_ms`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BackoffPolicy {
-    /// The first wait in milliseconds; 0 waits never.
+    /// The first wait in milliseconds. 0 disables the backoff.
     pub initial_ms: u64,
     /// The longest wait in milliseconds.
     pub max_ms: u64,
@@ -44,7 +43,7 @@ impl Backoff {
         self.failures
     }
 
-    /// Notes a failure and says how many milliseconds to wait before the next attempt.
+    /// Records a failure, and returns how many milliseconds to wait before the next attempt.
     pub fn failed(&mut self) -> u64 {
         let doublings = self.failures.min(32);
         self.failures = self.failures.saturating_add(1);
@@ -53,35 +52,35 @@ impl Backoff {
             return max_ms;
         }
         let wait = initial_ms.saturating_mul(1 << doublings).min(max_ms);
-        // Between four and six fifths of the wait.
+        // The result is between 80 % and 120 % of the wait.
         let spread = wait.saturating_mul(2) / 5;
         let jitter = if spread == 0 { 0 } else { self.random.draw() % (spread + 1) };
         (wait - wait / 5).saturating_add(jitter).min(max_ms)
     }
 
-    /// Notes a success: the next failure waits shortly again.
+    /// Records a success, which resets the backoff.
     pub fn succeeded(&mut self) {
         self.failures = 0;
     }
 }
 
-/// What a caller does about a failure.
+/// How a caller should handle a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Advice {
     /// Trying again cannot help.
     GiveUp,
-    /// The same may be sent again after a wait.
+    /// Retry the request after a backoff.
     Again,
-    /// The same may be sent again, after the metadata was refreshed.
+    /// Retry the request after a metadata refresh.
     RefreshAndAgain,
 }
 
-/// The advice for an error code in a broker's answer; an unknown number is final.
+/// The retry decision for an error code in a broker's response. An unknown code is not retried.
 pub fn advice_for(code: i16) -> Advice {
     match ErrorCode::from_code(code) {
-        // Another node answers for the controller now; only new metadata says which.
+        // The controller has moved, and only new metadata says where.
         Some(ErrorCode::NotController) => Advice::RefreshAndAgain,
-        // And another broker for the group; only FindCoordinator says which.
+        // The group's coordinator has moved, and only FindCoordinator says where.
         Some(ErrorCode::NotCoordinator | ErrorCode::CoordinatorNotAvailable) => {
             Advice::RefreshAndAgain
         }

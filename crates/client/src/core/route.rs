@@ -1,14 +1,14 @@
-//! Who must get a request.
+//! Routing: which broker must get a request.
 
 use headwater_types::{BrokerId, ErrorCode};
 use std::fmt;
 
-/// What a request needs of the broker that gets it.
+/// The broker that a request must go to, by its role.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Destination {
-    /// Any broker answers.
+    /// Any broker.
     AnyBroker,
-    /// The controller, or who answers for it: a KRaft broker forwards.
+    /// The controller, or a KRaft broker that forwards requests to it.
     Controller,
     /// This broker and no other.
     Broker(BrokerId),
@@ -16,7 +16,7 @@ pub enum Destination {
     Leader {
         /// The topic's name.
         topic: String,
-        /// The partition in it.
+        /// The partition index.
         partition: i32,
     },
     /// The coordinator of a group.
@@ -38,22 +38,22 @@ impl fmt::Display for Destination {
     }
 }
 
-/// A destination in terms of today's cluster.
+/// A destination that has been resolved against the current metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Route {
-    /// Whoever is connected already, or any known or bootstrap address.
+    /// A broker that is already connected, or else any known broker or bootstrap address.
     AnyBroker,
     /// This broker.
     Broker(BrokerId),
 }
 
-/// Why a destination is nobody in today's cluster.
+/// The reason why the current metadata has no broker for a destination.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unroutable {
     /// No broker is known at all.
     #[error("no broker is known")]
     NoBroker,
-    /// No broker answers for the controller.
+    /// The metadata names no broker for controller requests.
     #[error("the cluster has no controller at the moment")]
     NoController,
     /// The broker is not in the cluster.
@@ -81,15 +81,15 @@ pub enum Unroutable {
     NoLeader {
         /// The topic's name.
         topic: String,
-        /// The partition in it.
+        /// The partition index.
         partition: i32,
     },
-    /// The group has no coordinator that would be known.
+    /// The group's coordinator is not known.
     #[error("group {group} has no coordinator at the moment{}", code_text(.code))]
     NoCoordinator {
         /// The group's id.
         group: String,
-        /// Kafka's error code, if the cluster was asked.
+        /// The error code from FindCoordinator, if there was one.
         code: Option<i16>,
     },
 }
@@ -103,7 +103,7 @@ fn code_text(code: &Option<i16>) -> String {
 }
 
 impl Unroutable {
-    /// What a person can do about it.
+    /// A suggested fix for the user, if one is known.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::NoBroker => Some("name a reachable bootstrap server"),

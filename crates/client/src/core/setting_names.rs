@@ -1,6 +1,6 @@
-//! Which setting was meant by a name that is none.
+//! Suggests the intended setting for an unknown name.
 
-/// Settings whose names in librdkafka are not those of Java's clients, which count here.
+/// Maps librdkafka's setting names to Java's, which this client uses, where the two differ.
 const OF_LIBRDKAFKA: [(&str, &str); 13] = [
     ("compression.codec", "compression.type"),
     ("fetch.message.max.bytes", "max.partition.fetch.bytes"),
@@ -17,8 +17,8 @@ const OF_LIBRDKAFKA: [(&str, &str); 13] = [
     ("topic.metadata.refresh.interval.ms", "metadata.max.age.ms"),
 ];
 
-/// The setting among `known` that someone who wrote `name` probably wants: the same one under
-/// librdkafka's name, or the one that is spelled most alike.
+/// The setting in `known` that the user probably meant by `name`: the equivalent of a librdkafka name, or else the most
+/// similar spelling.
 pub(super) fn setting_meant(
     name: &str,
     known: impl IntoIterator<Item = &'static str, IntoIter: Clone>,

@@ -1,12 +1,12 @@
-//! Which trace a record belongs to, as the header `traceparent` says it (W3C Trace Context, level 1).
-//! Ids come from whoever traces; nothing here makes any.
+//! A record's trace context in the `traceparent` header (W3C Trace Context, level 1). The application's tracer supplies
+//! the ids; this module generates none.
 
 use std::fmt;
 
 /// Bytes of the text in its first version: `00-` trace id `-` parent id `-` flags.
 const TEXT_BYTES: usize = 55;
 
-/// A place in a trace: what a producer writes beside a record, and a consumer goes on from.
+/// A position in a trace. A producer writes it into a record's header, and a consumer continues the trace from it.
 ///
 /// ```
 /// use headwater_client::core::TraceContext;
@@ -31,7 +31,7 @@ impl TraceContext {
     /// The name of the header.
     pub const HEADER: &'static str = "traceparent";
 
-    /// Reads a header's value; `None` for what the standard has everybody ignore.
+    /// Parses a header's value. Returns `None` for values that the standard says to ignore.
     pub fn parse(value: &[u8]) -> Option<Self> {
         let (text, rest) = value.split_at_checked(TEXT_BYTES)?;
         let mut fields = text.split(|&byte| byte == b'-');
@@ -39,7 +39,7 @@ impl TraceContext {
         let trace_id = hex(fields.next()?)?;
         let parent_id = hex(fields.next()?)?;
         let [flags] = hex(fields.next()?)?;
-        // A later version may say more behind another hyphen; 255 is none.
+        // A later version may add fields after another hyphen. Version 255 is invalid.
         let ends = match version {
             0 => rest.is_empty(),
             255 => false,
@@ -63,7 +63,7 @@ impl fmt::Display for TraceContext {
     }
 }
 
-/// Pairs of lower-case digits, exactly so many.
+/// Decodes exactly `N` pairs of lower-case hex digits.
 fn hex<const N: usize>(digits: &[u8]) -> Option<[u8; N]> {
     let digit = |byte: u8| match byte {
         b'0'..=b'9' => Some(byte - b'0'),

@@ -1,4 +1,4 @@
-//! What the broker at the other end can do, as its ApiVersions answer said.
+//! A broker's API versions and features, from its ApiVersions response.
 
 use headwater_protocol::messages::api_versions::ApiVersionsResponse;
 use headwater_protocol::{ApiKey, Request};
@@ -31,7 +31,7 @@ pub struct Unsupported {
     pub api: ApiKey,
     /// The versions this client would send.
     pub ours: VersionRange,
-    /// The versions the broker takes; `None` where it does not know the API.
+    /// The versions that the broker supports, or `None` if it does not know the API.
     pub theirs: Option<VersionRange>,
 }
 
@@ -51,7 +51,7 @@ impl fmt::Display for Unsupported {
 
 impl std::error::Error for Unsupported {}
 
-/// A feature that a broker could be finalised at.
+/// A feature with the range of levels that a broker supports.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SupportedFeature {
     /// Its name, e.g. `metadata.version`.
@@ -83,7 +83,7 @@ pub struct BrokerVersions {
 }
 
 impl BrokerVersions {
-    /// Reads an ApiVersions answer.
+    /// Builds this from an ApiVersions response.
     pub fn from_response(response: &ApiVersionsResponse) -> Self {
         let apis = response
             .api_keys
@@ -118,22 +118,22 @@ impl BrokerVersions {
         }
     }
 
-    /// The versions that the broker takes of an API.
+    /// The versions of an API that the broker supports.
     pub fn range(&self, api: ApiKey) -> Option<VersionRange> {
         self.apis.get(&api.code()).copied()
     }
 
-    /// Every API number the broker named, also those this client does not know.
+    /// Every API key that the broker listed, including those that this client does not know.
     pub fn apis(&self) -> impl Iterator<Item = (i16, VersionRange)> + '_ {
         self.apis.iter().map(|(&key, &range)| (key, range))
     }
 
-    /// The features the broker could be finalised at.
+    /// The features that the broker supports.
     pub fn supported_features(&self) -> &[SupportedFeature] {
         &self.supported_features
     }
 
-    /// The features the cluster has finalised, and since which epoch of the metadata.
+    /// The cluster's finalised features, and their metadata epoch.
     pub fn finalized_features(&self) -> (&[FinalizedFeature], Option<i64>) {
         (&self.finalized_features, self.finalized_features_epoch)
     }
@@ -141,7 +141,7 @@ impl BrokerVersions {
     /// The highest version of a request that both sides know.
     ///
     /// # Errors
-    /// When there is none; a newer client or broker is needed, or another way to ask.
+    /// If there is no common version. The caller needs a newer client or broker, or a different request.
     pub fn best<R: Request>(&self) -> Result<i16, Unsupported> {
         let ours = VersionRange {
             min: *<R as Request>::VERSIONS.start(),

@@ -16,7 +16,7 @@ impl AdminClient {
         only(self.client().run(DescribeAcls::from(filter)).await)
     }
 
-    /// Creates ACLs, and gives an outcome for each, in their order. One that exists already is no error.
+    /// Creates ACLs, and returns a result for each, in order. An ACL that already exists is not an error.
     ///
     /// If the future is dropped, the change may still take effect.
     ///
@@ -35,7 +35,7 @@ impl AdminClient {
         self.client().run(CreateAcls::from(acls)).await.into_values().collect()
     }
 
-    /// Deletes the ACLs that filters select, and gives those of each filter, in the filters' order.
+    /// Deletes the ACLs that the filters match. Returns each filter's deleted ACLs, in the filters' order.
     ///
     /// If the future is dropped, the change may still take effect.
     pub async fn delete_acls(&self, filters: Vec<AclFilter>) -> Vec<Result<Vec<Acl>, AdminError>> {

@@ -31,13 +31,13 @@ use headwater_types::{BrokerId, ErrorCode, Offset};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What came of each of the things that a call was about.
+/// The result for each item of a call.
 pub type Outcomes<K, V> = BTreeMap<K, Result<V, AdminError>>;
 
 /// Administers a cluster: Headwater or Apache Kafka 2.1 and newer.
 ///
-/// Each method carries its call out with retries until the client's call timeout is over. Dropping
-/// its future leaves the client whole, and takes back nothing that was sent.
+/// Each method retries until the client's call timeout expires. Dropping its future leaves the client usable, but does
+/// not undo requests that were already sent.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -72,7 +72,7 @@ impl AdminClient {
         Self::on(Client::with_security(config, security))
     }
 
-    /// An admin client from the settings of a client's file, those of [`Security`] included.
+    /// An admin client from client properties, including those of [`Security`].
     ///
     /// # Errors
     /// As [`Security::with_config`].
@@ -83,19 +83,19 @@ impl AdminClient {
         Ok(Self::with_security(config, security))
     }
 
-    /// An admin client on a client that exists.
+    /// An admin client that wraps an existing client.
     pub fn on(client: Client) -> Self {
         Self { client }
     }
 
-    /// The client beneath.
+    /// The underlying client.
     pub fn client(&self) -> &Client {
         &self.client
     }
 
     /// Creates topics.
     ///
-    /// Dropped before it ends, some or all of the topics may have been created.
+    /// If the future is dropped, some or all of the topics may still be created.
     pub async fn create_topics(&self, mut call: CreateTopics) -> Outcomes<String, CreatedTopic> {
         self.fill(&mut call.timeout_ms);
         self.client.run(call).await
@@ -103,7 +103,7 @@ impl AdminClient {
 
     /// Deletes topics with all their records.
     ///
-    /// Dropped before it ends, some or all of the topics may have been deleted.
+    /// If the future is dropped, some or all of the topics may still be deleted.
     pub async fn delete_topics(&self, mut call: DeleteTopics) -> Outcomes<TopicKey, ()> {
         self.fill(&mut call.timeout_ms);
         self.client.run(call).await
@@ -111,7 +111,7 @@ impl AdminClient {
 
     /// Adds partitions to topics.
     ///
-    /// Dropped before it ends, some or all of the topics may have their partitions.
+    /// If the future is dropped, some or all of the partitions may still be added.
     pub async fn create_partitions(&self, mut call: CreatePartitions) -> Outcomes<String, ()> {
         self.fill(&mut call.timeout_ms);
         self.client.run(call).await
@@ -127,8 +127,8 @@ impl AdminClient {
         only(self.client.run(ListTopics).await)
     }
 
-    /// Describes topics with their partitions, page by page; by Metadata where the broker is
-    /// older than Kafka 3.8, without eligible leader replicas then.
+    /// Describes topics with their partitions, page by page. For brokers before Kafka 3.8 it falls back to Metadata,
+    /// which has no eligible leader replicas.
     ///
     /// Cancel-safe: it changes nothing.
     pub async fn describe_topics(
@@ -163,12 +163,12 @@ impl AdminClient {
 
     /// Changes some configs and leaves the others alone.
     ///
-    /// Dropped before it ends, some or all of the changes may have been made.
+    /// If the future is dropped, some or all of the changes may still take effect.
     pub async fn alter_configs(&self, call: AlterConfigs) -> Outcomes<ConfigResource, ()> {
         self.client.run(call).await
     }
 
-    /// Describes the cluster's brokers; by Metadata where the broker is older than Kafka 2.8.
+    /// Describes the cluster's brokers. For brokers before Kafka 2.8 it falls back to Metadata.
     ///
     /// Cancel-safe: it changes nothing.
     ///
@@ -186,7 +186,7 @@ impl AdminClient {
         }
     }
 
-    /// Looks up places in partitions' logs.
+    /// Looks up offsets in partitions' logs.
     ///
     /// Cancel-safe: it changes nothing.
     pub async fn list_offsets(
@@ -197,15 +197,15 @@ impl AdminClient {
         self.client.run(call).await
     }
 
-    /// Deletes the records at the start of partitions; gives the first offset that is left.
+    /// Deletes the records at the start of partitions. Returns each new log start offset.
     ///
-    /// Dropped before it ends, records may have been deleted, of some partitions or all.
+    /// If the future is dropped, records may still be deleted in some or all of the partitions.
     pub async fn delete_records(&self, mut call: DeleteRecords) -> Outcomes<PartitionKey, Offset> {
         self.fill(&mut call.timeout_ms);
         self.client.run(call).await
     }
 
-    /// Describes the log folders of brokers.
+    /// Describes the log directories of brokers.
     ///
     /// Cancel-safe: it changes nothing.
     pub async fn describe_log_dirs(
@@ -215,9 +215,9 @@ impl AdminClient {
         self.client.run(call).await
     }
 
-    /// Begins to move replicas to other log folders of their brokers.
+    /// Starts moving replicas to other log directories of their brokers.
     ///
-    /// Dropped before it ends, some or all of the moves may have begun.
+    /// If the future is dropped, some or all of the moves may still start.
     pub async fn alter_replica_log_dirs(
         &self,
         call: AlterReplicaLogDirs,
@@ -225,9 +225,9 @@ impl AdminClient {
         self.client.run(call).await
     }
 
-    /// Begins to move partitions to other brokers, or calls that off.
+    /// Starts or cancels partition reassignments.
     ///
-    /// Dropped before it ends, some or all of it may have been taken, and is carried out.
+    /// If the future is dropped, some or all of the changes may still take effect.
     pub async fn alter_partition_reassignments(
         &self,
         mut call: AlterPartitionReassignments,
@@ -236,12 +236,12 @@ impl AdminClient {
         self.client.run(call).await
     }
 
-    /// Lists the partitions that are on their way to other brokers.
+    /// Lists the partition reassignments in progress.
     ///
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// When the controller does not answer, or refuses.
+    /// If the controller does not respond, or rejects the request.
     pub async fn list_partition_reassignments(
         &self,
         mut call: ListPartitionReassignments,
@@ -252,13 +252,13 @@ impl AdminClient {
 
     /// Elects the preferred leaders of partitions, or any leader for those that have none.
     ///
-    /// Dropped before it ends, some or all of the leaders may have been elected.
+    /// If the future is dropped, some or all of the leaders may still be elected.
     pub async fn elect_leaders(&self, mut call: ElectLeaders) -> Outcomes<PartitionKey, ()> {
         self.fill(&mut call.timeout_ms);
         self.client.run(call).await
     }
 
-    /// Describes the controllers and how far each is.
+    /// Describes the metadata quorum's members and their progress.
     ///
     /// Cancel-safe: it changes nothing.
     ///
@@ -268,12 +268,12 @@ impl AdminClient {
         only(self.client.run(DescribeQuorum).await)
     }
 
-    /// Lets a controller vote that observes the metadata quorum.
+    /// Promotes a controller from observer to voter in the metadata quorum.
     ///
     /// If the future is dropped, the change may still take effect.
     ///
     /// # Errors
-    /// The controller votes already, or has not copied the metadata log.
+    /// The controller is already a voter, or has not caught up with the metadata log.
     pub async fn add_raft_voter(&self, call: AddRaftVoter) -> Result<(), AdminError> {
         only(self.client.run(call).await)
     }
@@ -283,7 +283,7 @@ impl AdminClient {
     /// If the future is dropped, the change may still take effect.
     ///
     /// # Errors
-    /// The node is no voter, or the quorum cannot work without it.
+    /// The node is not a voter, or the quorum cannot work without it.
     pub async fn remove_raft_voter(&self, call: RemoveRaftVoter) -> Result<(), AdminError> {
         only(self.client.run(call).await)
     }
@@ -324,7 +324,7 @@ impl AdminClient {
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// When no broker says which brokers there are.
+    /// If the list of brokers cannot be fetched.
     pub async fn list_transactions(
         &self,
         mut call: ListTransactions,
@@ -377,12 +377,12 @@ impl AdminClient {
         only(self.client.run(call).await)
     }
 
-    /// Lists the things that have configs: those of these kinds, or all.
+    /// Lists the config resources of these kinds, or all of them if `kinds` is empty.
     ///
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// When no broker answers; one that is older than Kafka 4.1 lists only client metrics.
+    /// If no broker responds. A broker before Kafka 4.1 can list only client metrics.
     pub async fn list_config_resources(
         &self,
         kinds: impl IntoIterator<Item = ConfigResourceKind>,
@@ -391,13 +391,13 @@ impl AdminClient {
         only(self.client.run(ListConfigResources { kinds }).await)
     }
 
-    /// Lists the groups of the whole cluster, by the broker that coordinates them: those in one of
-    /// the `states` and of one of the `types`, where any are named.
+    /// Lists the groups of the whole cluster, by coordinator. `states` and `types` filter the groups unless they are
+    /// empty.
     ///
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// When no broker says which brokers there are.
+    /// If the list of brokers cannot be fetched.
     pub async fn list_groups(
         &self,
         states: Vec<GroupState>,
@@ -454,14 +454,14 @@ impl AdminClient {
 
     /// Sets offsets of a group without members.
     ///
-    /// Dropped before it ends, some or all of the offsets may have been set.
+    /// If the future is dropped, some or all of the offsets may still be set.
     pub async fn alter_group_offsets(&self, call: AlterGroupOffsets) -> Outcomes<PartitionKey, ()> {
         self.client.run(call).await
     }
 
     /// Deletes offsets of a group.
     ///
-    /// Dropped before it ends, some or all of the offsets may have been deleted.
+    /// If the future is dropped, some or all of the offsets may still be deleted.
     pub async fn delete_group_offsets(
         &self,
         call: DeleteGroupOffsets,
@@ -471,14 +471,14 @@ impl AdminClient {
 
     /// Deletes groups without members.
     ///
-    /// Dropped before it ends, some or all of the groups may have been deleted.
+    /// If the future is dropped, some or all of the groups may still be deleted.
     pub async fn delete_groups(&self, call: DeleteGroups) -> Outcomes<String, ()> {
         self.client.run(call).await
     }
 
-    /// Takes members out of a group.
+    /// Removes members from a group.
     ///
-    /// Dropped before it ends, some or all of the members may have been taken out.
+    /// If the future is dropped, some or all of the members may still be removed.
     pub async fn remove_group_members(
         &self,
         call: RemoveGroupMembers,
@@ -497,21 +497,21 @@ impl AdminClient {
         Ok(Arc::clone(connection.versions()))
     }
 
-    /// Carries out an operation of the caller's own.
+    /// Runs a custom operation.
     ///
-    /// Dropped before it ends, some or all of what it asks for may have been carried out.
+    /// If the future is dropped, some or all of the operation may still take effect.
     pub async fn run<O: Operation>(&self, operation: O) -> Outcomes<O::Key, O::Value> {
         self.client.run(operation).await
     }
 
-    /// All brokers that serve. The client can reach them afterwards.
+    /// The ids of all active brokers. Also refreshes the metadata, so that the client can reach them.
     async fn broker_ids(&self) -> Result<Vec<BrokerId>, AdminError> {
         let cluster = self.describe_cluster(DescribeCluster::default()).await?;
         self.client.refresh(&MetadataRequestFor::NoTopics).await?;
         Ok(cluster.brokers.iter().map(|broker| broker.id).collect())
     }
 
-    /// The broker's time for a change is the client's for the whole request.
+    /// Replaces a broker-side timeout of 0 with the client's timeout for the whole request.
     fn fill(&self, timeout_ms: &mut i32) {
         if *timeout_ms == 0 {
             let config = self.client.config();
@@ -521,7 +521,7 @@ impl AdminClient {
     }
 }
 
-/// The outcome of a call that is about one thing.
+/// The result of a call with a single key.
 pub(super) fn only<V>(outcomes: Outcomes<(), V>) -> Result<V, AdminError> {
     let none = || AdminError::NotAnswered {
         api: <headwater_protocol::messages::metadata::MetadataRequest as Request>::KEY,
@@ -537,7 +537,7 @@ fn not_found(outcomes: &Outcomes<String, GroupDescription>) -> Vec<String> {
     unknown.map(|(group, _)| group.clone()).collect()
 }
 
-/// Whether the broker does not offer the API: an older way to ask may do.
+/// Whether the broker lacks an API for which an older fallback exists.
 fn is_unsupported(error: &AdminError) -> bool {
     matches!(
         error,

@@ -4,7 +4,7 @@ use super::environment;
 use crate::core::{Backoff, BackoffPolicy};
 use std::time::Duration;
 
-/// Pauses that double, with a jitter of a fifth. None is shorter than the first or longer than the longest.
+/// Pauses that double, with 20 % jitter. No pause is shorter than `first` or longer than `longest`.
 #[derive(Clone, Debug)]
 pub struct ExponentialBackoff {
     backoff: Backoff,
@@ -16,7 +16,7 @@ impl ExponentialBackoff {
     pub fn new(first: Duration, longest: Duration) -> Self {
         let [initial_ms, max_ms] =
             [first, longest].map(|it| u64::try_from(it.as_millis()).unwrap_or(u64::MAX));
-        // A draw from a simulation would change the seeds of all its later clients.
+        // Drawing a seed from the simulation would change the seeds of all clients that it creates later.
         let seed = if environment::simulated().is_some() { 0 } else { environment::seed() };
         let backoff = Backoff::new(BackoffPolicy { initial_ms, max_ms }, seed);
         Self { backoff, least_ms: initial_ms.min(max_ms) }

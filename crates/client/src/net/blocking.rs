@@ -29,7 +29,7 @@ impl BlockingAdminClient {
     /// An admin client over plain TCP, and its thread. Nothing is connected yet.
     ///
     /// # Errors
-    /// The system gives no thread.
+    /// The thread cannot be started.
     pub fn new(config: ClientConfig) -> Result<Self, ConfigError> {
         Self::with_security(config, Security::default())
     }
@@ -43,7 +43,7 @@ impl BlockingAdminClient {
         Ok(Self { admin: AdminClient::with_security(config, security), runtime })
     }
 
-    /// An admin client from the settings of a client's file, those of [`Security`] included.
+    /// Creates an admin client from client properties, including those of [`Security`].
     ///
     /// # Errors
     /// As [`Security::with_config`] and [`BlockingAdminClient::new`].
@@ -57,7 +57,7 @@ impl BlockingAdminClient {
     /// Waits for a call, or for any other future.
     ///
     /// # Panics
-    /// In async code, which must not wait like this.
+    /// If called from async code, which must not block.
     pub fn wait<F: Future>(&self, future: F) -> F::Output {
         self.runtime.wait(future)
     }

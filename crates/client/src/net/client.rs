@@ -1,8 +1,8 @@
-//! The connections to a cluster's brokers, and what is known of the cluster.
+//! The connections to a cluster's brokers, and the cached metadata.
 //!
-//! One connection a broker, opened when it is first needed and opened anew, with back-off, after
-//! it broke. Brokers that Metadata has named are preferred; the bootstrap addresses are used
-//! first, and again when none of those can be reached.
+//! The client keeps one connection per broker. It connects on first use, and reconnects with backoff after a failure.
+//! It prefers the brokers listed in Metadata, and uses the bootstrap addresses at the start and when none of those
+//! brokers is reachable.
 
 use super::connection::Connection;
 use super::environment;
@@ -21,9 +21,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// A client of one cluster. Its futures may be dropped at any time: what was sent may have been
-/// carried out, and connections are as good as before. Clones share connections and knowledge; dropping the last one closes
-/// the connections.
+/// A client of one cluster. Its futures may be dropped at any time: a request that was already sent may still take
+/// effect, and the connections stay usable. Clones share connections and metadata; dropping the last one closes the
+/// connections.
 #[derive(Clone)]
 pub struct Client {
     inner: Arc<Inner>,
@@ -34,7 +34,7 @@ struct Inner {
     slots: Mutex<BTreeMap<Peer, Arc<Slot>>>,
 }
 
-/// What clients share that have connections of their own.
+/// The state that clients share even when each has its own connections.
 struct Common {
     config: ClientConfig,
     transport: Box<dyn Transport>,
@@ -46,8 +46,7 @@ struct Common {
     unreachable: Mutex<BTreeMap<BrokerId, CallError>>,
 }
 
-/// The place of one connection. Its lock is held while the connection is opened, so that callers
-/// who need it at the same time open one.
+/// Holds one connection. Its lock is held while connecting, so that concurrent callers open only one connection.
 struct Slot {
     opening: tokio::sync::Mutex<Opening>,
     state: Mutex<SlotState>,
@@ -60,9 +59,10 @@ struct Opening {
 
 #[derive(Default)]
 struct SlotState {
-    /// With the address that it leads to.
+    /// The connection and its remote address.
     current: Option<(Address, Connection)>,
-    /// Attempts that failed, with the last reason: who waited for one of them need not try again.
+    /// The number of failed attempts; `last` has the latest error. A caller that waited for a failed attempt need not
+    /// try again.
     failures: u64,
     last: Option<CallError>,
 }
@@ -83,7 +83,7 @@ impl Client {
         self.inner.common.transport.security_settings().cloned().unwrap_or_default()
     }
 
-    /// A client over connections that come about otherwise.
+    /// A client over a custom transport.
     pub fn with_transport(config: ClientConfig, transport: Box<dyn Transport>) -> Self {
         let seed = config.seed.unwrap_or_else(environment::seed);
         let common = Common {
@@ -99,33 +99,31 @@ impl Client {
         Self { inner: Arc::new(Inner { common: Arc::new(common), slots }) }
     }
 
-    /// A client that knows of the cluster what this one knows, now and later, and has connections
-    /// of its own. Brokers answer a connection's requests one after the other: whatever may wait
-    /// long at the broker, a long poll or a JoinGroup, would hold up what is sent behind it.
+    /// A client that shares this one's metadata cache but has its own connections. A broker answers a connection's
+    /// requests in order, so a slow request, such as a long poll or a JoinGroup, would block those sent after it.
     #[must_use]
     pub fn with_own_connections(&self) -> Self {
         let common = Arc::clone(&self.inner.common);
         Self { inner: Arc::new(Inner { common, slots: Mutex::new(BTreeMap::new()) }) }
     }
 
-    /// How the client was set up.
+    /// The client's configuration.
     pub fn config(&self) -> &ClientConfig {
         &self.inner.common.config
     }
 
-    /// What is known of the cluster now.
+    /// The currently cached cluster metadata.
     pub fn cluster(&self) -> Arc<Cluster> {
         Arc::clone(&self.inner.common.cluster.lock())
     }
 
-    /// The brokers that cannot be reached, with the reason: the last attempt to connect to them has
-    /// failed. The client goes on trying for as long as somebody needs them, so a program that waits
-    /// can tell its user why.
+    /// The brokers whose last connection attempt failed, with the error. The client retries as long as a call needs
+    /// them, so a waiting program can use this to tell its user why it waits.
     pub fn unreachable_brokers(&self) -> BTreeMap<BrokerId, CallError> {
         self.inner.common.unreachable.lock().clone()
     }
 
-    /// Takes what an answer told about the cluster, e.g. a leader hint (KIP-951).
+    /// Updates the cached metadata with information from a response, e.g. a leader hint (KIP-951).
     pub fn update_cluster(&self, change: impl FnOnce(&Cluster) -> Option<Cluster>) {
         let mut cluster = self.inner.common.cluster.lock();
         if let Some(next) = change(&cluster) {
@@ -133,9 +131,9 @@ impl Client {
         }
     }
 
-    /// Asks any broker for metadata and keeps what it says.
+    /// Fetches metadata from any broker and caches it.
     ///
-    /// Cancel-safe: dropped before it ends, nothing new is known.
+    /// Cancel-safe: if dropped early, the cached metadata is unchanged.
     ///
     /// # Errors
     /// When no broker can be reached, or none answers.
@@ -143,34 +141,34 @@ impl Client {
         calls::refresh(self, topics).await
     }
 
-    /// Asks any broker who coordinates some groups, and keeps what it says.
+    /// Asks any broker for the coordinators of `groups`, and caches them.
     ///
-    /// Cancel-safe: dropped before it ends, what has been learnt stays.
+    /// Cancel-safe: if dropped early, the coordinators found so far stay cached.
     ///
     /// # Errors
-    /// When no broker can be reached, or none answers. That a group has no coordinator is no error
-    /// here: the cluster's picture says so.
+    /// When no broker can be reached, or none answers. A group without a coordinator is not an error here; the cached
+    /// metadata shows that it has none.
     pub async fn find_coordinators(&self, groups: &[String]) -> Result<(), CallError> {
         calls::find_coordinators(self, groups).await
     }
 
-    /// A connection to whom a request must go. Metadata is fetched when it does not say.
+    /// A connection to the broker for `destination`. Fetches metadata if the cache does not identify that broker.
     ///
     /// Cancel-safe.
     ///
     /// # Errors
-    /// When there is nobody, or no connection comes about.
+    /// When there is no such broker, or connecting fails.
     pub async fn connection_to(&self, destination: &Destination) -> Result<Connection, CallError> {
         calls::connection_to(self, destination).await
     }
 
     /// Sends one request, in the best version, and waits for its answer; no retries.
     ///
-    /// Dropped before it ends, the request may have been sent and carried out; its answer is thrown
-    /// away, and others get theirs.
+    /// If dropped early, the request may still take effect. Its response is discarded, and other callers still get
+    /// theirs.
     ///
     /// # Errors
-    /// Whatever went wrong first.
+    /// The first error that occurred.
     pub async fn call<R: Request + Sync>(
         &self,
         destination: &Destination,
@@ -179,20 +177,19 @@ impl Client {
         calls::call(self, destination, request).await
     }
 
-    /// A connection along a route.
+    /// A connection to the broker that `route` selects.
     ///
-    /// Cancel-safe: dropped before it ends, a connection that was being opened is given up.
+    /// Cancel-safe: if dropped early, a connection attempt in progress is abandoned.
     ///
     /// # Errors
-    /// When none comes about.
+    /// When connecting fails.
     pub async fn connection(&self, route: Route) -> Result<Connection, CallError> {
         calls::connection(self, route).await
     }
 
-    /// Carries an operation out, with retries, until each of its keys is settled or the client's
-    /// call timeout is over.
+    /// Runs an operation with retries, until each of its keys has a result or the client's call timeout expires.
     ///
-    /// Dropped before it ends, requests may have been sent; what came of them is not known.
+    /// If dropped early, requests may have been sent, and their outcome is unknown.
     pub async fn run<O: Operation>(
         &self,
         operation: O,
@@ -200,14 +197,14 @@ impl Client {
         calls::run(self, operation).await
     }
 
-    /// Milliseconds since the client began: the clock that its cores are given.
+    /// Milliseconds since the client was created. Its cores use this clock.
     pub fn now_ms(&self) -> u64 {
         u64::try_from(self.inner.common.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// That time on the runtime's clock.
+    /// Converts a time on the `now_ms` clock to the runtime's clock.
     pub fn at(&self, ms: u64) -> Instant {
-        // A far deadline is as good as none, and must not overflow.
+        // Cap a distant deadline, which never expires anyway, so that it cannot overflow.
         self.inner.common.started + Duration::from_millis(ms.min(u64::from(u32::MAX) * 1_000))
     }
 
@@ -301,7 +298,7 @@ impl Brokers for Client {
         act(&mut self.inner.common.repeats.lock())
     }
 
-    /// They are closed as their users end.
+    /// Forgets the brokers that are no longer in the metadata. Each connection closes when its last user drops it.
     fn forget_gone_brokers(&self) {
         let cluster = self.cluster();
         self.inner.slots.lock().retain(|peer, _| match peer {
@@ -320,7 +317,7 @@ impl Brokers for Client {
 
     fn connected(&self) -> Option<Connection> {
         let slots = self.inner.slots.lock();
-        // Not one that hangs or wants to be left alone, if there is another.
+        // Avoid a stalled or throttled connection if there is another.
         slots.values().filter_map(|slot| slot.live()).min_by_key(Connection::load)
     }
 
@@ -352,7 +349,7 @@ impl Slot {
         (leads_there(to) && !connection.is_closed()).then(|| connection.clone())
     }
 
-    /// Whether the last connection ended as it does on a listener with SASL.
+    /// Whether the last connection ended in a way that suggests that the listener requires SASL.
     fn may_lack_login(&self) -> bool {
         let state = self.state.lock();
         match &state.current {
@@ -368,7 +365,7 @@ impl Slot {
         state.last = Some(error);
     }
 
-    /// Why an attempt failed that began after so many failures.
+    /// The latest error, if the number of failed attempts has grown beyond `failures`.
     fn failed_since(&self, failures: u64) -> Option<CallError> {
         let state = self.state.lock();
         if state.failures > failures { state.last.clone() } else { None }

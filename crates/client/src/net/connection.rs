@@ -1,9 +1,9 @@
 //! One open connection: callers put requests into the core and wait; one task moves bytes.
 //!
-//! A caller encodes under a short lock. A small request it also writes, where nobody else is writing:
-//! that spares a lone one the way to another task. Otherwise the connection's task writes what has
-//! come together. No lock is held across an await. Bounds: requests in flight and bytes that wait for
-//! the socket; a caller that meets one waits.
+//! A caller encodes its request under a short lock. If the request is small and no other write is in progress, the
+//! caller also writes it, which saves a task switch. Otherwise the connection's task writes the accumulated requests.
+//! No lock is held across an await. Requests in flight and unwritten bytes are both limited; a caller waits at either
+//! limit.
 
 mod login;
 
@@ -33,17 +33,17 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-/// Slices of one vectored write.
+/// The maximum number of slices in one vectored write.
 const WRITE_SLICES_MAX: usize = 64;
-/// Bytes that a caller writes itself; with more it goes on while the task writes them.
+/// The most bytes that a caller writes itself. It leaves larger output to the connection's task.
 const CALLERS_BYTES_MAX: usize = 64 << 10;
 
 type Reply = oneshot::Sender<Result<Answer, ConnectionError>>;
 
-/// Finds the caller of an answer, and frees its place in the queue when dropped.
+/// Delivers a response to its caller, and frees the in-flight slot when dropped.
 struct Waiter {
     reply: Reply,
-    /// `None` for a request of the login.
+    /// `None` for a SASL request.
     _place: Option<OwnedSemaphorePermit>,
 }
 
@@ -57,17 +57,17 @@ struct State {
     has_served: bool,
 }
 
-/// The way out, for one writer at a time.
+/// The socket's write side, used by one writer at a time.
 struct Outlet {
-    /// `None` once the connection is over: the socket closes with it.
+    /// `None` once the connection has ended. Dropping the writer closes the socket.
     writer: Option<Box<dyn AsyncWrite + Send + Unpin>>,
-    /// What the socket did not take yet, in front of the core's output.
+    /// Bytes that the socket has not accepted yet. They are written before the core's next output.
     rest: VecDeque<Bytes>,
 }
 
 struct Shared {
     state: Mutex<State>,
-    /// Locked before the state.
+    /// Lock order: `outlet` before `state`.
     outlet: Mutex<Outlet>,
     /// Something is left for the task to write.
     written: Notify,
@@ -84,7 +84,7 @@ struct Shared {
     broker: Broker,
 }
 
-/// Ends the task when the last handle goes.
+/// Aborts the task when the last handle is dropped.
 struct Task(JoinHandle<()>);
 
 impl Drop for Task {
@@ -93,8 +93,8 @@ impl Drop for Task {
     }
 }
 
-/// An open connection to a broker, its versions known. Clones share it; when the last one is
-/// dropped, the socket is closed.
+/// An open connection to a broker whose API versions are known. Clones share it; when the last one is dropped, the
+/// socket is closed.
 #[derive(Clone)]
 pub struct Connection {
     shared: Arc<Shared>,
@@ -106,7 +106,7 @@ impl Connection {
     /// Opens a connection and asks the broker for its versions. Over a [`Security`] with SASL it also logs in, now and
     /// whenever the session is about to end. Must be called within a tokio runtime.
     ///
-    /// Cancel-safe: dropped before it ends, the socket is closed.
+    /// Cancel-safe: if dropped early, the socket is closed.
     ///
     /// # Errors
     /// [`CallError::Connect`] with the reason for each address, or an error that
@@ -169,10 +169,10 @@ impl Connection {
         Link::version::<R>(self)
     }
 
-    /// Hands a request over and waits for room, not for the answer. Requests leave in the order
-    /// in which these calls end.
+    /// Queues a request. Waits for queue capacity, but not for the response. Requests are sent in the order in which
+    /// these calls return.
     ///
-    /// Cancel-safe: dropped before it ends, nothing is sent.
+    /// Cancel-safe: if dropped early, nothing is sent.
     ///
     /// # Errors
     /// When the connection cannot take the request; nothing was sent then.
@@ -202,10 +202,10 @@ impl Connection {
         Ok(Pending { connection: self.clone(), answer, version, request: PhantomData })
     }
 
-    /// Hands over a request that the broker never answers: Produce with acks=0. It leaves in order
-    /// with the others; an answer to a later one shows that the broker has read it.
+    /// Queues a request that has no response: Produce with acks=0. It is sent in order with the others, so a response
+    /// to a later request shows that the broker has read it.
     ///
-    /// Cancel-safe: dropped before it ends, nothing is sent.
+    /// Cancel-safe: if dropped early, nothing is sent.
     ///
     /// # Errors
     /// When the connection cannot take the request; nothing was sent then.
@@ -228,10 +228,10 @@ impl Connection {
 
     /// Sends a request and waits for its answer.
     ///
-    /// Dropped before it ends, the request may have been sent; its answer is thrown away.
+    /// If dropped early, the request may have been sent; its response is discarded.
     ///
     /// # Errors
-    /// When the request was not sent, or brought no answer that can be read.
+    /// When the request was not sent, or no valid response arrived.
     pub async fn call<R: Request>(
         &self,
         request: &R,
@@ -241,30 +241,30 @@ impl Connection {
         self.send(request, version, timeout).await?.await
     }
 
-    /// The broker asked for silence (KIP-219): later requests wait that long.
+    /// Delays later requests by `throttle`, because the broker has throttled the client (KIP-219).
     pub fn throttled(&self, throttle: Duration) {
         let now_ms = self.shared.now_ms();
         self.shared.state.lock().core.throttled(now_ms, millis(throttle));
     }
 
-    /// How little it suits a request that anybody can answer: whether the broker wants silence, and
-    /// how many requests wait for its answers.
+    /// The sort key for choosing the least loaded connection: whether it is throttled, then the number of requests in
+    /// flight.
     pub(super) fn load(&self) -> (bool, usize) {
         let state = self.shared.state.lock();
         (state.core.quiet_until_ms() > self.shared.now_ms(), state.core.in_flight())
     }
 
-    /// Whether the connection is over.
+    /// Whether the connection is closed.
     pub fn is_closed(&self) -> bool {
         self.shared.state.lock().core.is_closed()
     }
 
-    /// What the broker can do.
+    /// The API versions that the broker supports.
     pub fn versions(&self) -> &Arc<BrokerVersions> {
         &self.versions
     }
 
-    /// Who is at the other end.
+    /// The broker at the other end.
     pub fn broker(&self) -> &Broker {
         &self.shared.broker
     }
@@ -303,10 +303,10 @@ impl Link for Connection {
     }
 }
 
-/// The broker's first answer was none: for the caller it could not be reached.
+/// Converts a failure during connection setup. An I/O error is reported as a failure to connect.
 fn refused(broker: Broker, error: ConnectionError) -> CallError {
     match security::explained(error) {
-        // Retriable ways to fail are those of a broker that is down or starting.
+        // An I/O error is retriable, because it is typical of a broker that is down or starting.
         ConnectionError::Io { message } => CallError::Connect { broker, reason: message },
         cause => {
             CallError::Connection { broker, api: headwater_protocol::ApiKey::ApiVersions, cause }
@@ -314,7 +314,7 @@ fn refused(broker: Broker, error: ConnectionError) -> CallError {
     }
 }
 
-/// An answer on its way. It keeps the connection open.
+/// A pending response. It keeps the connection open.
 pub struct Pending<R> {
     connection: Connection,
     answer: oneshot::Receiver<Result<Answer, ConnectionError>>,
@@ -372,7 +372,8 @@ impl Shared {
         Ok(())
     }
 
-    /// Writes what is to be written, if that is little and can be done at once; else the task does.
+    /// Writes the pending output directly if it is small and the socket accepts it at once. Otherwise wakes the task to
+    /// write it.
     fn write_or_leave(&self) {
         let is_written = self.state.lock().core.output_bytes() <= CALLERS_BYTES_MAX
             && self.outlet.try_lock().is_some_and(|mut outlet| {
@@ -384,7 +385,7 @@ impl Shared {
         }
     }
 
-    /// Waits until the broker wants requests again.
+    /// Waits until the throttle time has passed.
     async fn quiet(&self) {
         loop {
             let until_ms = self.state.lock().core.quiet_until_ms();
@@ -395,7 +396,7 @@ impl Shared {
         }
     }
 
-    /// Waits until few enough bytes wait for the socket.
+    /// Waits until the unwritten output is below its limit.
     async fn room(&self) {
         loop {
             let mut drained = pin!(self.drained.notified());
@@ -430,7 +431,8 @@ async fn carry(
     let reading = async {
         let error = read(&shared, &mut reader, &mut last.ready).await;
         if logs_in {
-            // A broker closes right behind its refusal. The login must see the refusal first.
+            // A broker closes the connection right after rejecting a login. Yield so that the login sees the rejection
+            // first.
             tokio::task::yield_now().await;
         }
         error
@@ -446,7 +448,7 @@ async fn carry(
     shared.state.lock().core.close(error);
 }
 
-/// Tells everybody that the connection is over, however its task ends: nobody waits for ever.
+/// Notifies all waiters that the connection has closed, however its task ends, so that none waits forever.
 struct LastRites {
     shared: Arc<Shared>,
     ready: Option<Ready>,
@@ -454,7 +456,7 @@ struct LastRites {
 
 impl Drop for LastRites {
     fn drop(&mut self) {
-        // The first error stays; this one counts when the task was aborted.
+        // The core keeps its first error, so this one only applies if the task was aborted.
         self.shared.state.lock().core.close(ConnectionError::Closed);
         *self.shared.outlet.lock() = Outlet { writer: None, rest: VecDeque::new() };
         hand_out(&self.shared, &mut self.ready);
@@ -478,7 +480,7 @@ async fn read(
             };
             if count.as_ref().is_ok_and(|&count| count > 0) {
                 state.core.received(shared.now_ms());
-                // The broker knows no such ApiVersions: the core asks again by itself.
+                // If the broker rejected the ApiVersions version, the core has queued a retry that must be written.
                 if state.core.output_bytes() > 0 {
                     shared.written.notify_one();
                 }
@@ -497,14 +499,14 @@ async fn read(
     }
 }
 
-/// Gives answers to their callers; says why the connection is over, if it is.
+/// Delivers responses to their callers. Returns the error if the connection has closed.
 fn hand_out(shared: &Shared, ready: &mut Option<Ready>) -> Option<ConnectionError> {
     loop {
         let mut state = shared.state.lock();
         let event = state.core.poll_event()?;
         state.has_served |= matches!(event, Event::Answered { .. });
         drop(state);
-        // A caller that has gone does not mind.
+        // Ignore send errors, because the caller may have stopped waiting.
         match event {
             Event::Ready(versions) => {
                 if let Some(ready) = ready.take() {
@@ -533,7 +535,7 @@ async fn write(shared: &Shared) -> ConnectionError {
         let written = tokio::select! {
             biased;
             written = writing => Some(written),
-            // A caller has asked the socket meanwhile, which will tell nobody else now.
+            // A caller may have polled the socket and replaced this task's waker, so poll again.
             () = shared.written.notified() => None,
         };
         match written {
@@ -545,7 +547,7 @@ async fn write(shared: &Shared) -> ConnectionError {
 }
 
 impl Outlet {
-    /// Writes everything that there is.
+    /// Writes all pending output.
     fn poll(&mut self, cx: &mut Context<'_>, shared: &Shared) -> Poll<io::Result<()>> {
         let Some(writer) = &mut self.writer else {
             return Poll::Ready(Err(io::ErrorKind::NotConnected.into()));
@@ -590,7 +592,7 @@ async fn watch_time(shared: &Shared) -> ConnectionError {
             let now_ms = shared.now_ms();
             state.core.tick(now_ms);
             if state.core.is_closed() {
-                // The error is an event already; this one is never seen.
+                // The core has already queued the real error as an event, so callers never see this one.
                 return ConnectionError::Closed;
             }
             state.timer_ms = state.core.deadline_ms().unwrap_or(u64::MAX);

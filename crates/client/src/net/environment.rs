@@ -3,7 +3,7 @@
 //! They come from the system, unless a simulator has entered an [`Environment`] on the current thread. So a program
 //! needs no switch to be simulated. Timers need no seam, because tokio can pause its own clock.
 //!
-//! The shells must have no other source of chance. In particular each of their `select!`s is `biased`.
+//! The shells must have no other source of randomness. In particular, each of their `select!`s is `biased`.
 
 use super::transport::Transport;
 use std::cell::RefCell;

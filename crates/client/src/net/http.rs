@@ -31,23 +31,23 @@ const ANSWER_BYTES_MAX: usize = 1 << 20;
 pub struct Call<'a> {
     /// Such as `GET`.
     pub method: &'a str,
-    /// It begins with `http://` or `https://`.
+    /// The URL, which begins with `http://` or `https://`.
     pub url: &'a str,
     /// Headers besides `Host` and `Content-Length`.
     pub headers: Vec<(&'static str, String)>,
     /// The body.
     pub body: Vec<u8>,
-    /// Its TLS settings serve `https`. Without any the call trusts the system's certificates.
+    /// The TLS settings for `https`. Without any, the call trusts the system's certificates.
     pub tls: Option<&'a Security>,
-    /// The time for the whole call.
+    /// The timeout for the whole call.
     pub timeout: Duration,
-    /// The longest body of an answer.
+    /// The maximum size of the response body.
     pub bytes_max: usize,
     /// A [`ServiceClient`] may send the request again, even if a server has carried it out.
     pub is_repeatable: bool,
 }
 
-/// A whole answer.
+/// A complete response.
 pub struct Response {
     /// The status code.
     pub status: u16,
@@ -78,16 +78,17 @@ impl<'a> Call<'a> {
     /// Sends the request on a connection of its own.
     ///
     /// # Errors
-    /// The URL is malformed, or no whole answer came within the limits. No status code is an error.
+    /// The URL is malformed, or no complete response arrived within the limits. An HTTP error status is returned as
+    /// `Ok`.
     pub async fn send(mut self) -> io::Result<Response> {
         let body = mem::take(&mut self.body).into();
         self.whole(pool::send_once(self.tls, self.request(self.url, None, body)?)).await
     }
 
-    /// Sends the request, and waits only for the head of the answer. The caller bounds the body.
+    /// Sends the request, and waits only for the response headers. The caller must limit the body.
     ///
     /// # Errors
-    /// The URL is malformed, or no head came in time.
+    /// The URL is malformed, or the response headers did not arrive in time.
     pub async fn open(mut self) -> io::Result<Streamed> {
         let body = mem::take(&mut self.body).into();
         self.streamed(pool::send_once(self.tls, self.request(self.url, None, body)?)).await
@@ -135,7 +136,7 @@ impl<'a> Call<'a> {
     }
 }
 
-/// An answer whose body still arrives. When it is dropped, a task of its runtime closes the connection.
+/// A response with a streaming body. When it is dropped, a task of its runtime closes the connection.
 pub struct Streamed {
     /// The status code.
     pub status: u16,
@@ -153,7 +154,7 @@ impl Streamed {
     }
 }
 
-/// The text of hyper's errors leaves their causes out.
+/// Appends an error's causes to its message, because hyper's messages omit them.
 fn with_causes(error: &(dyn Error + 'static)) -> io::Error {
     let causes = iter::successors(Some(error), |&error| error.source());
     io::Error::other(causes.map(ToString::to_string).collect::<Vec<_>>().join(": "))

@@ -1,7 +1,7 @@
 //! The tokio shell: sockets, the clock and tasks around the [`core`](crate::core).
 //!
-//! [`Client`] holds the connections to a cluster's brokers and what is known of it;
-//! [`AdminClient`] has a method for each admin call. One [`Connection`] may also be used alone.
+//! [`Client`] holds the connections to a cluster's brokers and the cached metadata; [`AdminClient`] has a method for
+//! each admin call. A single [`Connection`] may also be used alone.
 
 mod acls;
 mod admin;

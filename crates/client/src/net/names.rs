@@ -1,7 +1,7 @@
-//! Looks host names up, so that a slow name server delays connections and does not prevent them.
+//! Resolves host names in such a way that a slow DNS server delays connections but does not prevent them.
 //!
-//! Each caller starts a lookup or joins the one under way. A lookup runs to its end even if its callers give up. While
-//! it is slow, the result of the last one stands in.
+//! Each caller starts a lookup or joins the one in flight. A lookup completes even if its callers give up. If it is
+//! slow, callers fall back to the previous result.
 
 use crate::core::Address;
 use parking_lot::Mutex;
@@ -11,30 +11,30 @@ use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
-/// A lookup is slow after so long.
+/// A lookup that takes longer than this counts as slow.
 const SLOW: Duration = Duration::from_millis(100);
 
 /// How long a result counts as recent. Java remembers a name for the same time.
 const RECENT: Duration = Duration::from_secs(30);
 
-/// Names that a process remembers.
+/// The maximum number of names that a process caches.
 const NAMES_MAX: usize = 4_096;
 
 static NAMES: Mutex<BTreeMap<Address, watch::Sender<Name>>> = Mutex::new(BTreeMap::new());
 
-/// The earlier results that may stand in for a lookup. An old address may belong to another machine by now.
+/// Which cached results may be used in place of a lookup. An old address may belong to another machine by now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Fallback {
-    /// A recent result stands in for a slow lookup.
+    /// Use a recent result if the lookup is slow.
     Recent,
-    /// Any result stands in for a slow or failed lookup. The caller must check the node that answers.
+    /// Use a result of any age if the lookup is slow or fails. The caller must verify the node that answers.
     Any,
 }
 
 #[derive(Default)]
 struct Name {
-    /// The start of the lookup that is under way.
+    /// The start time of the lookup in flight.
     begun: Option<Instant>,
     /// The last good result, and its time.
     found: Option<(Vec<SocketAddr>, Instant)>,
@@ -61,7 +61,7 @@ impl Name {
 /// All addresses of a name, in the resolver's order. Cancel-safe.
 ///
 /// # Errors
-/// The lookup has failed or has not ended within `timeout`, and no earlier result stands in.
+/// The lookup failed or did not finish within `timeout`, and no cached result may be used.
 pub async fn look_up(
     address: &Address,
     fallback: Fallback,
@@ -82,7 +82,7 @@ pub async fn look_up(
     wait(&name, fallback, timeout).await
 }
 
-/// Starts a lookup unless one is under way. It has its own thread, because a runtime that ends would wait for it.
+/// Starts a lookup unless one is in flight. It gets its own thread, because a runtime would wait for it at shutdown.
 fn begin(
     name: &watch::Sender<Name>,
     resolve: impl FnOnce() -> io::Result<Vec<SocketAddr>> + Send + 'static,

@@ -1,4 +1,4 @@
-//! What clients stand on whose methods block: a runtime that the program does not see.
+//! The private runtime behind the blocking clients.
 
 use super::environment;
 use crate::core::ConfigError;
@@ -7,7 +7,7 @@ use tokio::runtime::{Builder, EnterGuard, Handle, Runtime};
 
 /// A tokio runtime with one thread, for a client in a program without one.
 ///
-/// It may be dropped anywhere, also in async code: its tasks end soon after, and nobody waits for them.
+/// It may be dropped anywhere, even in async code. The drop does not wait for its tasks, which end soon after.
 #[derive(Debug)]
 pub struct OwnRuntime {
     handle: Handle,
@@ -19,7 +19,7 @@ impl OwnRuntime {
     /// Starts the thread.
     ///
     /// # Errors
-    /// The system gives none, or the program is simulated.
+    /// The thread cannot be started, or the program is simulated.
     pub fn start(thread_name: &str) -> Result<Self, ConfigError> {
         if environment::simulated().is_some() {
             // The new thread would use the real network.
@@ -35,7 +35,7 @@ impl OwnRuntime {
         Ok(Self { handle: runtime.handle().clone(), runtime: Some(runtime) })
     }
 
-    /// Until the guard is dropped, what needs a runtime takes this one.
+    /// Makes this the current runtime until the guard is dropped.
     pub fn enter(&self) -> EnterGuard<'_> {
         self.handle.enter()
     }
@@ -43,7 +43,7 @@ impl OwnRuntime {
     /// Waits for a future.
     ///
     /// # Panics
-    /// In async code, which must not wait like this.
+    /// If called from async code, which must not block.
     pub fn wait<F: Future>(&self, future: F) -> F::Output {
         self.handle.block_on(future)
     }

@@ -3,13 +3,13 @@
 use serde_json::Value;
 use std::time::Duration;
 
-/// Characters of the server's error code that are shown.
+/// The maximum number of characters shown from the server's error code.
 const CODE_CHARS_MAX: usize = 64;
 
 /// An OAuth server's answer. It has no `Debug`, because it holds a token.
 #[non_exhaustive]
 pub struct TokenAnswer {
-    /// It is `None` after a refusal.
+    /// The token, or `None` if the server rejected the request.
     pub token: Option<String>,
     /// The token's lifetime, if the server names one.
     pub lifetime: Option<Duration>,

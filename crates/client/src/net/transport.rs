@@ -1,4 +1,4 @@
-//! How a connection comes about: the seam for TLS, and for tests without a network.
+//! Opens connections. This is the extension point for TLS and for tests without a network.
 
 use super::environment;
 use super::names::{Fallback, look_up};
@@ -13,25 +13,25 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-/// After so long without a word the other end is asked whether it is there,
+/// The idle time before the first TCP keepalive probe.
 const KEEPALIVE: Duration = Duration::from_secs(60);
-/// and again, while it does not answer.
+/// The interval between unanswered keepalive probes.
 const KEEPALIVE_AGAIN: Duration = Duration::from_secs(10);
 
 /// Both directions of an open connection.
 pub struct Streams {
-    /// What comes from the broker.
+    /// Reads from the broker.
     pub reader: Box<dyn AsyncRead + Send + Unpin>,
-    /// What goes to it.
+    /// Writes to the broker.
     pub writer: Box<dyn AsyncWrite + Send + Unpin>,
 }
 
 /// A connection that is being opened.
 pub type ConnectFuture<'a> = Pin<Box<dyn Future<Output = io::Result<Streams>> + Send + 'a>>;
 
-/// Opens connections. TLS wraps another transport's streams; a test gives ends of a pipe.
+/// Opens connections. TLS wraps another transport's streams; tests use in-memory pipes.
 pub trait Transport: Send + Sync + 'static {
-    /// Opens a connection; `timeout` is for each address that the name stands for.
+    /// Opens a connection. `timeout` applies to each address that the host name resolves to.
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a>;
 
     /// The settings with which a new connection logs in. A transport that wraps a [`Security`] must pass it on here.
@@ -54,12 +54,12 @@ impl Transport for TcpTransport {
 }
 
 impl TcpTransport {
-    /// Plain TCP with a receive buffer of so many bytes. With `None` the system tunes the buffer.
+    /// Plain TCP with a receive buffer of the given size. With `None` the system tunes the buffer.
     pub fn with_receive_buffer(bytes: Option<usize>) -> impl Transport {
         WithReceiveBuffer(bytes)
     }
 
-    /// Plain TCP to one address, whatever the name stands for. Only the other crates of Headwater use it.
+    /// Plain TCP to a fixed address, ignoring the host name. Only the other crates of Headwater use it.
     #[doc(hidden)]
     pub fn pinned(at: SocketAddr, receive_bytes: Option<usize>) -> impl Transport {
         Pinned { at, receive_bytes }
@@ -85,7 +85,7 @@ impl Transport for WithReceiveBuffer {
     }
 }
 
-/// Tries every address that the name stands for, in the resolver's order (KIP-602).
+/// Tries every address that the host name resolves to, in the resolver's order (KIP-602).
 async fn connect_tcp(
     address: &Address,
     timeout: Duration,
@@ -126,7 +126,7 @@ async fn connect_at(
 }
 
 fn prepare(stream: &TcpStream, receive_bytes: Option<usize>) -> io::Result<()> {
-    // Requests are small and wait for answers: sending them late helps nobody.
+    // Disable Nagle's algorithm, because requests are small and callers wait for the responses.
     stream.set_nodelay(true)?;
     if let Some(bytes) = receive_bytes {
         SockRef::from(stream).set_recv_buffer_size(bytes)?;
@@ -134,8 +134,8 @@ fn prepare(stream: &TcpStream, receive_bytes: Option<usize>) -> io::Result<()> {
     keep_alive(stream)
 }
 
-/// Firewalls forget connections that are silent for a few minutes, and tell nobody: the next request
-/// would wait for its timeout.
+/// Enables TCP keepalive. Firewalls silently drop connections that are idle for a few minutes, and the next request
+/// would then time out.
 fn keep_alive(stream: &TcpStream) -> io::Result<()> {
     let probes = TcpKeepalive::new().with_time(KEEPALIVE).with_interval(KEEPALIVE_AGAIN);
     SockRef::from(stream).set_tcp_keepalive(&probes)

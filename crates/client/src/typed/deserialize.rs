@@ -1,4 +1,4 @@
-//! From the bytes of a record to a value.
+//! Deserializes record keys and values.
 
 use super::{FormatError, Part};
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use bytes::Bytes;
 /// # Ok::<(), FormatError>(())
 /// ```
 pub trait Deserialize<'a>: Sized {
-    /// Reads it; `None` stands for null.
+    /// Deserializes `bytes`; `None` stands for null.
     ///
     /// # Errors
     /// The bytes are not in the format.

@@ -1,4 +1,4 @@
-//! What serde can write, as JSON.
+//! Keys and values as JSON, using serde.
 
 use super::{Deserialize, Encoded, FormatError, Serialize};
 use std::ops::Deref;

@@ -1,8 +1,8 @@
-//! Keys and values as types: how they become the bytes of a record, and how they are read again.
+//! Typed keys and values: serialization to a record's bytes, and deserialization from them.
 //!
-//! Texts, byte strings, integers, floats and truth values are written as Kafka's own serializers
-//! write them, so that programs in other languages read them. [`Text`] does the same for whatever
-//! has a text form (a UUID, an address), `Json` (feature `json`) for what serde can write.
+//! Strings, bytes, integers, floats and booleans use the same encoding as Kafka's own serializers, so that programs in
+//! other languages can read them. [`Text`] does the same for any type with a text form (a UUID, an address), and `Json`
+//! (feature `json`) for any serde type.
 //!
 //! | here | in Java |
 //! |---|---|
@@ -53,12 +53,12 @@ impl FormatError {
     }
 }
 
-/// Which half of a record an error is about.
+/// Whether an error concerns a record's key or its value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Part {
-    /// What the record is about.
+    /// The record's key.
     Key,
-    /// What it says.
+    /// The record's value.
     Value,
 }
 

@@ -1,4 +1,4 @@
-//! From a value to the bytes of a record.
+//! Serializes record keys and values.
 
 use super::FormatError;
 use bytes::Bytes;
@@ -23,15 +23,15 @@ use bytes::Bytes;
 /// # Ok::<(), FormatError>(())
 /// ```
 pub trait Serialize {
-    /// The bytes; borrowed where the value has them already.
+    /// Returns the serialized bytes, borrowed from the value if possible.
     ///
     /// # Errors
-    /// The value has no form as bytes.
+    /// The value cannot be serialized.
     fn serialize(&self) -> Result<Encoded<'_>, FormatError>;
 }
 
-/// The bytes of a key or a value, or null. Made by `from`, without an allocation for what is
-/// borrowed and for numbers.
+/// The bytes of a key or a value, or null. Create it with `from`, which does not allocate for borrowed bytes or
+/// numbers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Encoded<'a>(Form<'a>);
 
@@ -47,7 +47,7 @@ enum Form<'a> {
 }
 
 impl Encoded<'_> {
-    /// No key, or no value: the latter deletes its key from a compacted topic.
+    /// A null key or value. A null value is a tombstone, which deletes its key from a compacted topic.
     pub const NULL: Encoded<'static> = Encoded(Form::Null);
 
     /// The bytes; `None` for null.

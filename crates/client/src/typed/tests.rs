@@ -1,4 +1,4 @@
-//! What is written is what Kafka's own serializers write, and is read again.
+//! Checks that the encodings match Kafka's own serializers, and that values round-trip.
 
 use super::*;
 use bytes::Bytes;

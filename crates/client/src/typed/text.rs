@@ -1,4 +1,4 @@
-//! What has a text form.
+//! Keys and values in their text form.
 
 use super::{Deserialize, Encoded, FormatError, Serialize};
 use std::fmt;

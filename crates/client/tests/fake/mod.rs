@@ -42,15 +42,15 @@ impl Asked {
     }
 }
 
-/// What the broker does.
+/// The fake broker's reaction to a request.
 pub enum Reply {
-    /// Answers.
+    /// Responds with this body.
     Body(Vec<u8>),
     /// Writes these bytes as they are, instead of a frame.
     Raw(Vec<u8>),
     /// Closes the connection.
     Close,
-    /// Says nothing.
+    /// Sends no response.
     Silence,
 }
 
@@ -121,7 +121,7 @@ impl Memory {
         self
     }
 
-    /// How often a broker was connected to.
+    /// The number of connections opened to a broker.
     pub fn opened(&self, address: &str) -> usize {
         self.opened.lock().unwrap().get(address).copied().unwrap_or(0)
     }
@@ -158,8 +158,8 @@ pub fn api_versions(asked: &Asked, apis: &[ApiKey]) -> Reply {
     asked.answer(&ApiVersionsResponse { api_keys, ..Default::default() })
 }
 
-/// A Metadata answer of two brokers, `one:1` and `two:2`, the second one being the controller,
-/// where each topic asked for has the partitions 0 and 1, led by broker 1 and 2.
+/// A Metadata response with two brokers, `one:1` and the controller `two:2`. Each requested topic has partitions 0 and
+/// 1, led by brokers 1 and 2.
 pub fn metadata(asked: &Asked) -> Reply {
     let broker = |id: i32, host: &'static str| MetadataResponseBroker {
         node_id: id,

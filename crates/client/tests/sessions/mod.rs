@@ -1,4 +1,4 @@
-//! The times at which a connection logs in, and at which it keeps quiet.
+//! Tests when a connection authenticates, and when it waits because of throttling.
 
 use super::*;
 use headwater_client::{OAuthToken, Security};
@@ -40,7 +40,7 @@ async fn requests_wait_for_one_renewal_also_if_its_caller_is_dropped() {
             sleep(2 * SECOND).await;
             Ok(OAuthToken::new("token", Duration::ZERO))
         });
-    // The waiting caller holds the only place.
+    // The waiting caller holds the only in-flight slot.
     let config = ConnectionConfig { in_flight_max: 1, ..Default::default() };
     let connection =
         Connection::open(&security, &address("one:1"), None, config, SECOND).await.unwrap();

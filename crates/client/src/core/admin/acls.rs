@@ -1,4 +1,4 @@
-//! DescribeAcls, CreateAcls and DeleteAcls. The keys of the last two are places in their lists.
+//! DescribeAcls, CreateAcls and DeleteAcls. The keys of the last two are indexes into their lists.
 
 use super::text;
 use crate::core::operation::{Answers, Operation, answer, controller_advice, single_key};
@@ -172,7 +172,7 @@ impl Operation for DeleteAcls {
         _version: i16,
     ) -> Answers<Self> {
         let answers = keys.iter().zip(&response.filter_results).map(|(key, result)| {
-            // Kafka with ZooKeeper may fail on single ACLs.
+            // Kafka with ZooKeeper may report errors for individual ACLs.
             let (code, message) = match result.matching_acls.iter().find(|acl| acl.error_code != 0)
             {
                 Some(acl) => (acl.error_code, &acl.error_message),

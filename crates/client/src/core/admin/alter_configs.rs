@@ -9,16 +9,16 @@ use headwater_protocol::messages::incremental_alter_configs::{
 };
 use std::collections::BTreeMap;
 
-/// What happens to one config.
+/// An operation on one config.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ConfigOperation {
-    /// It gets this value.
+    /// Sets the config to this value.
     Set(String),
-    /// It loses its value, and what lies beneath shows.
+    /// Removes the override, so that the inherited value applies.
     Delete,
-    /// These items join its list, unless they are in it.
+    /// Adds these items to a list config, unless it has them already.
     Append(String),
-    /// These items leave its list.
+    /// Removes these items from a list config.
     Subtract(String),
 }
 
@@ -40,19 +40,19 @@ impl ConfigOperation {
     }
 }
 
-/// One config of a thing with what happens to it.
+/// A change to one config of a resource.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigChange {
     /// The config's name.
     pub name: String,
-    /// What happens to it.
+    /// The operation to apply.
     pub operation: ConfigOperation,
 }
 
-/// Changes some configs of things and leaves the others alone.
+/// Changes the given configs of resources, and leaves the others unchanged.
 #[derive(Clone, Debug, Default)]
 pub struct AlterConfigs {
-    /// The changes for each thing: all of them happen, or none.
+    /// The changes for each resource. Either all of a resource's changes apply, or none.
     pub resources: BTreeMap<ConfigResource, Vec<ConfigChange>>,
     /// Check everything, change nothing.
     pub validate_only: bool,

@@ -1,4 +1,4 @@
-//! AlterReplicaLogDirs: replicas move between the log folders of their broker (KIP-113).
+//! AlterReplicaLogDirs: moves replicas between the log directories of their broker (KIP-113).
 
 use super::{PartitionKey, by_topic, text};
 use crate::core::operation::{Answers, Operation, answer, controller_advice};
@@ -10,11 +10,11 @@ use headwater_protocol::messages::alter_replica_log_dirs::{
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 
-/// Begins to move replicas to other log folders of their brokers. The copying goes on after the
-/// answer: [`DescribeLogDirs`](super::DescribeLogDirs) shows it.
+/// Starts moving replicas to other log directories of their brokers. The copying continues after the response, and
+/// [`DescribeLogDirs`](super::DescribeLogDirs) shows its progress.
 #[derive(Clone, Debug, Default)]
 pub struct AlterReplicaLogDirs {
-    /// The path, on the broker's machine, where each replica shall be.
+    /// The target log directory of each replica, as a path on the broker's machine.
     pub replicas: BTreeMap<(BrokerId, PartitionKey), String>,
 }
 
@@ -63,7 +63,7 @@ impl Operation for AlterReplicaLogDirs {
         response: AlterReplicaLogDirsResponse,
         _version: i16,
     ) -> Answers<Self> {
-        // One request goes to one broker: all keys are that broker's.
+        // A request goes to one broker, so all keys have the same broker.
         let Some(&(broker, _)) = keys.first() else { return Vec::new() };
         let answers = response.results.iter().flat_map(|topic| {
             topic.partitions.iter().map(move |partition| {

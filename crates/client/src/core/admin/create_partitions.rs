@@ -10,13 +10,12 @@ use headwater_protocol::messages::create_partitions::{
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 
-/// How many partitions a topic shall have.
+/// A topic's new partition count.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MorePartitions {
-    /// All of them together, those that exist included.
+    /// The total number of partitions, including the existing ones.
     pub total: i32,
-    /// Which brokers hold each new one, the preferred leader first; `None` leaves it to the
-    /// cluster.
+    /// The replicas of each new partition, the preferred leader first. With `None` the cluster assigns them.
     pub assignment: Option<Vec<Vec<BrokerId>>>,
 }
 
@@ -27,7 +26,7 @@ pub struct CreatePartitions {
     pub topics: BTreeMap<String, MorePartitions>,
     /// Check everything, create nothing.
     pub validate_only: bool,
-    /// How long the controller may take in milliseconds; 0 leaves it to the client.
+    /// How long the controller may take, in milliseconds. With 0 the client chooses the timeout.
     pub timeout_ms: i32,
 }
 

@@ -13,25 +13,25 @@ use std::collections::BTreeMap;
 /// A topic to be created.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NewTopic {
-    /// How many partitions; `None` leaves it to the cluster (`num.partitions`).
+    /// The number of partitions. `None` uses the cluster's `num.partitions`.
     pub partitions: Option<i32>,
-    /// How many replicas of each; `None` leaves it to the cluster (`default.replication.factor`).
+    /// The replication factor. `None` uses the cluster's `default.replication.factor`.
     pub replication_factor: Option<i16>,
-    /// Which brokers hold which partition, the preferred leader first. When it is given, the two
-    /// numbers above must be `None`.
+    /// The replicas of each partition, the preferred leader first. If this is set, `partitions` and
+    /// `replication_factor` must be `None`.
     pub assignment: BTreeMap<i32, Vec<BrokerId>>,
     /// Configs that differ from the cluster's defaults.
     pub configs: BTreeMap<String, String>,
 }
 
-/// What a topic was created as.
+/// The properties of a created topic.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CreatedTopic {
-    /// Its id; zero where the broker sends none (before version 7), or nothing was created.
+    /// The topic id. Zero if the broker sends none (before version 7), or nothing was created.
     pub id: TopicId,
-    /// Its partitions, where the broker says so (since version 5).
+    /// The number of partitions, if the broker reports it (since version 5).
     pub partitions: Option<i32>,
-    /// The replicas of each, where the broker says so.
+    /// The replication factor, if the broker reports it.
     pub replication_factor: Option<i16>,
 }
 
@@ -42,7 +42,7 @@ pub struct CreateTopics {
     pub topics: BTreeMap<String, NewTopic>,
     /// Check everything, create nothing.
     pub validate_only: bool,
-    /// How long the controller may take in milliseconds; 0 leaves it to the client.
+    /// How long the controller may take, in milliseconds. With 0 the client chooses the timeout.
     pub timeout_ms: i32,
 }
 

@@ -12,16 +12,16 @@ use std::collections::BTreeMap;
 /// Deletes the records at the start of partitions.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteRecords {
-    /// Up to where: the record at that offset stays. `None` deletes everything below the high
+    /// For each partition, the offset before which records are deleted. `None` deletes everything below the high
     /// watermark.
     pub before: BTreeMap<PartitionKey, Option<EndOffset>>,
-    /// How long the replicas may take in milliseconds; 0 leaves it to the client.
+    /// How long the replicas may take, in milliseconds. With 0 the client chooses the timeout.
     pub timeout_ms: i32,
 }
 
 impl Operation for DeleteRecords {
     type Key = PartitionKey;
-    /// The first record that is there now.
+    /// The new log start offset.
     type Value = Offset;
     type Request = DeleteRecordsRequest;
 

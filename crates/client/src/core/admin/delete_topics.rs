@@ -14,7 +14,7 @@ use std::fmt;
 pub enum TopicKey {
     /// By name.
     Name(String),
-    /// By id: never hits a topic created anew under the same name.
+    /// By id, which never matches a topic that was recreated under the same name.
     Id(TopicId),
 }
 
@@ -30,9 +30,9 @@ impl fmt::Display for TopicKey {
 /// Deletes topics with all their records.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteTopics {
-    /// Which topics.
+    /// The topics to delete.
     pub topics: Vec<TopicKey>,
-    /// How long the controller may take in milliseconds; 0 leaves it to the client.
+    /// How long the controller may take, in milliseconds. With 0 the client chooses the timeout.
     pub timeout_ms: i32,
 }
 
@@ -89,7 +89,7 @@ impl Operation for DeleteTopics {
             .responses
             .into_iter()
             .map(|topic| {
-                // An answer about a topic asked for by id may name it as well.
+                // The response may include the name of a topic that was requested by id.
                 let by_id = TopicKey::Id(topic.topic_id);
                 let key = match topic.name {
                     Some(name) if !keys.contains(&by_id) => TopicKey::Name(name.to_string()),

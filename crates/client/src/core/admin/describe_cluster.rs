@@ -1,4 +1,4 @@
-//! DescribeCluster, or Metadata where the broker is older.
+//! DescribeCluster, with a fallback to Metadata for older brokers.
 
 use crate::core::operation::{Answers, Operation, answer, single_key};
 use crate::core::{MetadataRequestFor, Subject, metadata_request};
@@ -8,7 +8,7 @@ use headwater_protocol::messages::describe_cluster::{
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use headwater_types::BrokerId;
 
-/// Kafka's number for the listeners of brokers, as against those of controllers.
+/// Kafka's endpoint type for brokers, as opposed to controllers.
 const ENDPOINT_BROKERS: i8 = 1;
 
 /// A cluster's brokers.
@@ -16,7 +16,7 @@ const ENDPOINT_BROKERS: i8 = 1;
 pub struct ClusterDescription {
     /// Its id.
     pub cluster_id: Option<String>,
-    /// Who answers for the controller.
+    /// The broker that accepts requests for the controller.
     pub controller: Option<BrokerId>,
     /// Its brokers, by id.
     pub brokers: Vec<BrokerDescription>,
@@ -33,7 +33,7 @@ pub struct BrokerDescription {
     pub port: i32,
     /// Its rack, if it has one.
     pub rack: Option<String>,
-    /// Whether the controller keeps clients away from it; only known when asked for.
+    /// Whether the controller has fenced the broker. Reported only with `include_fenced`.
     pub fenced: bool,
 }
 

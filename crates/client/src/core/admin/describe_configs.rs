@@ -16,9 +16,9 @@ use std::fmt;
 pub enum ConfigSource {
     /// Set on the topic.
     DynamicTopic,
-    /// Set on this broker, while running.
+    /// Set dynamically for this broker.
     DynamicBroker,
-    /// Set on the cluster's default, while running.
+    /// Set dynamically as the cluster-wide default.
     DynamicDefaultBroker,
     /// From the broker's file, flags or environment.
     StaticBroker,
@@ -26,16 +26,16 @@ pub enum ConfigSource {
     Default,
     /// Set on the broker's log levels.
     DynamicBrokerLogger,
-    /// Set on a subscription to clients' metrics.
+    /// Set on a client metrics subscription.
     DynamicClientMetrics,
     /// Set on the group.
     DynamicGroup,
-    /// A number this client does not know.
+    /// A code that this client does not know.
     Unknown(i8),
 }
 
 impl ConfigSource {
-    /// The source behind Kafka's number.
+    /// Converts from Kafka's wire code.
     pub fn from_code(code: i8) -> Self {
         match code {
             1 => Self::DynamicTopic,
@@ -67,7 +67,7 @@ impl fmt::Display for ConfigSource {
     }
 }
 
-/// What a config's value looks like.
+/// The type of a config's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum ConfigType {
@@ -75,26 +75,26 @@ pub enum ConfigType {
     Boolean,
     /// Any text.
     String,
-    /// 32 bits.
+    /// A 32-bit integer.
     Int,
-    /// 16 bits.
+    /// A 16-bit integer.
     Short,
-    /// 64 bits.
+    /// A 64-bit integer.
     Long,
-    /// A fraction.
+    /// A floating-point number.
     Double,
-    /// Several values with commas.
+    /// A comma-separated list.
     List,
     /// A Java class.
     Class,
     /// A secret that brokers do not show.
     Password,
-    /// A number this client does not know, or a broker that does not say.
+    /// A code that this client does not know, or the broker reported no type.
     Unknown(i8),
 }
 
 impl ConfigType {
-    /// The type behind Kafka's number.
+    /// Converts from Kafka's wire code.
     pub fn from_code(code: i8) -> Self {
         match code {
             1 => Self::Boolean,
@@ -133,41 +133,41 @@ impl fmt::Display for ConfigType {
 pub struct ConfigEntry {
     /// Its name.
     pub name: String,
-    /// Its value; `None` where it has none, or where it is a secret.
+    /// Its value, or `None` if it is unset or secret.
     pub value: Option<String>,
     /// Where the value comes from.
     pub source: ConfigSource,
-    /// Whether it can be changed while the broker runs.
+    /// Whether the config cannot be changed while the broker runs.
     pub read_only: bool,
     /// Whether the value is a secret.
     pub sensitive: bool,
-    /// What the value looks like.
+    /// The value's type.
     pub kind: ConfigType,
-    /// Where else the value could come from, what wins first; empty unless asked for.
+    /// The config's synonyms, in order of precedence. Empty unless requested.
     pub synonyms: Vec<ConfigSynonym>,
-    /// What it does; `None` unless asked for.
+    /// The config's documentation. `None` unless requested.
     pub documentation: Option<String>,
 }
 
-/// One of the places where a config's value can come from.
+/// One source from which a config can get its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConfigSynonym {
-    /// Its name there.
+    /// The config's name in this source.
     pub name: String,
-    /// Its value there.
+    /// The config's value in this source.
     pub value: Option<String>,
-    /// Which place.
+    /// The source.
     pub source: ConfigSource,
 }
 
-/// Reads the configs of topics, brokers and other things.
+/// Reads the configs of topics, brokers and other resources.
 #[derive(Clone, Debug, Default)]
 pub struct DescribeConfigs {
-    /// Which things, and which of their configs (`None`: all).
+    /// The resources, each with the names of the configs to read (`None` for all).
     pub resources: BTreeMap<ConfigResource, Option<Vec<String>>>,
-    /// Whether to say where else each value could come from.
+    /// Whether to include each config's synonyms.
     pub synonyms: bool,
-    /// Whether to say what each config does.
+    /// Whether to include each config's documentation.
     pub documentation: bool,
 }
 
@@ -208,7 +208,7 @@ impl Operation for DescribeConfigs {
         Ok(DescribeConfigsRequest {
             resources,
             include_synonyms: self.synonyms,
-            // What an older broker cannot say is left out, as the type of each config is.
+            // Before version 3, a broker returns neither documentation nor config types.
             include_documentation: self.documentation && version >= 3,
             ..Default::default()
         })

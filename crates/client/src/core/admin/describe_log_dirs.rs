@@ -11,41 +11,40 @@ use headwater_protocol::messages::describe_log_dirs::{
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 
-/// A log folder of a broker.
+/// A log directory of a broker.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogDirDescription {
     /// Its path on the broker's machine.
     pub path: String,
-    /// Why it cannot be used, if so.
+    /// The error, if the directory cannot be used.
     pub error: Option<Refusal>,
-    /// Bytes of the file system, where the broker says so (since version 4).
+    /// The file system's size in bytes, if the broker reports it (since version 4).
     pub total_bytes: Option<i64>,
-    /// Bytes that are free on it.
+    /// The file system's free bytes.
     pub usable_bytes: Option<i64>,
     /// The replicas in it.
     pub replicas: BTreeMap<PartitionKey, ReplicaLog>,
 }
 
-/// A replica in a log folder.
+/// A replica in a log directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReplicaLog {
     /// Bytes of its segments.
     pub size_bytes: i64,
-    /// How far it is behind: the high watermark for the current replica, the current replica for
-    /// a future one.
+    /// A current replica's lag behind the high watermark, or a future replica's lag behind the current one.
     pub offset_lag: i64,
     /// Whether it is being moved here and will replace the current one.
     pub future: bool,
-    /// How far it is compacted, where it is and the broker tells it: a Headwater broker.
+    /// The compaction progress of a compacted replica. Only Headwater brokers report it.
     pub compaction: Option<Compaction>,
 }
 
-/// Describes the log folders of brokers.
+/// Describes the log directories of brokers.
 #[derive(Clone, Debug, Default)]
 pub struct DescribeLogDirs {
-    /// Which brokers.
+    /// The brokers to query.
     pub brokers: Vec<BrokerId>,
-    /// Only these replicas; by default all.
+    /// The replicas to describe, or `None` for all.
     pub replicas: Option<Vec<PartitionKey>>,
 }
 
@@ -88,7 +87,7 @@ impl Operation for DescribeLogDirs {
         _version: i16,
     ) -> Answers<Self> {
         let api = DescribeLogDirsRequest::KEY;
-        // One request goes to one broker: all keys are that broker.
+        // A request goes to one broker, so all keys name that broker.
         let Some(&broker) = keys.first() else { return Vec::new() };
         let subject = || Subject::Broker(broker);
         if let Some(refusal) = Refusal::from_code(api, subject, response.error_code, None) {

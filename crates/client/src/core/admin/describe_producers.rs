@@ -13,13 +13,13 @@ use headwater_types::ProducerId;
 pub struct ActiveProducer {
     /// Its id.
     pub id: ProducerId,
-    /// The id's epoch.
+    /// The producer epoch.
     pub epoch: i32,
-    /// The number of the last record that it wrote.
+    /// The sequence number of the last record that it wrote.
     pub last_sequence: i32,
     /// The time of that record in milliseconds since 1970.
     pub last_timestamp_ms: i64,
-    /// Who coordinates its transactions, by epoch; `None` where it had none.
+    /// The epoch of its transaction coordinator, or `None` if it has had none.
     pub coordinator_epoch: Option<i32>,
     /// The first offset of its open transaction, if there is one.
     pub transaction_start: Option<i64>,
@@ -28,7 +28,7 @@ pub struct ActiveProducer {
 /// Describes the producers of partitions.
 #[derive(Clone, Debug, Default)]
 pub struct DescribeProducers {
-    /// Which partitions.
+    /// The partitions to describe.
     pub partitions: Vec<PartitionKey>,
 }
 

@@ -1,4 +1,4 @@
-//! DescribeQuorum: who leads, votes in and follows the metadata log (KIP-595).
+//! DescribeQuorum: the leader, voters and observers of the metadata log (KIP-595).
 
 use crate::core::operation::{Answers, Operation, single_key};
 use crate::core::{Refusal, Subject};
@@ -9,36 +9,36 @@ use headwater_protocol::messages::describe_quorum::{
 use headwater_protocol::wire::Str;
 use headwater_types::{BrokerId, ErrorCode, Uuid};
 
-/// The one partition that a quorum decides about.
+/// The topic of the quorum's only partition.
 const METADATA_TOPIC: &str = "__cluster_metadata";
 
-/// The controllers and how far each is.
+/// The metadata quorum's members and their progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumDescription {
-    /// Who leads.
+    /// The quorum's leader.
     pub leader: BrokerId,
-    /// Counts leaders.
+    /// The leader's epoch.
     pub leader_epoch: i32,
-    /// Up to where the log is decided.
+    /// The offset up to which the metadata log is committed.
     pub high_watermark: i64,
-    /// Those whose votes count.
+    /// The voting members.
     pub voters: Vec<QuorumReplica>,
-    /// Those that only follow, as brokers do.
+    /// The nodes that replicate the log without voting, such as brokers.
     pub observers: Vec<QuorumReplica>,
 }
 
-/// One copy of the metadata log.
+/// One replica of the metadata log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QuorumReplica {
     /// The node.
     pub id: BrokerId,
-    /// Its folder; zero where the cluster does not tell (before KIP-853).
+    /// Its directory id. Zero if the cluster does not report it (before KIP-853).
     pub directory: Uuid,
-    /// The offset behind its last record; -1 where it is not known.
+    /// Its log end offset, or -1 if unknown.
     pub log_end: i64,
-    /// When it last asked the leader for records, in milliseconds since 1970.
+    /// When it last fetched from the leader, in milliseconds since 1970.
     pub last_fetch_ms: Option<i64>,
-    /// When it last had everything.
+    /// When it was last caught up with the leader.
     pub last_caught_up_ms: Option<i64>,
 }
 

@@ -1,7 +1,7 @@
-//! DescribeTopicPartitions, page by page, or Metadata where the broker is older.
+//! DescribeTopicPartitions with pagination, and a fallback to Metadata for older brokers.
 //!
-//! [`TopicPages`] holds what the pages have said and where the next one begins; each page is an
-//! operation of its own, so that a retry never starts from the first page.
+//! [`TopicPages`] holds the results so far and the next cursor. Each page is a separate operation, so a retry never
+//! restarts from the first page.
 
 use super::{brokers, text};
 use crate::core::limits::PARTITIONS_PER_PAGE;
@@ -25,9 +25,9 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct TopicDescription {
     /// Its name.
     pub name: String,
-    /// Its id; zero where the broker sends none.
+    /// The topic id, or zero if the broker sends none.
     pub id: TopicId,
-    /// Whether it belongs to the broker itself.
+    /// Whether it is an internal topic.
     pub internal: bool,
     /// Its partitions, by index.
     pub partitions: Vec<PartitionDescription>,
@@ -36,22 +36,23 @@ pub struct TopicDescription {
 /// A partition with its replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PartitionDescription {
-    /// Its number in the topic.
+    /// The partition index.
     pub index: i32,
     /// Its leader, if it has one.
     pub leader: Option<BrokerId>,
-    /// Counts the leaders, where the broker says so.
+    /// The leader epoch, if the broker reports it.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// Who holds it, the preferred leader first.
+    /// The replicas, the preferred leader first.
     pub replicas: Vec<BrokerId>,
-    /// Who of them is in sync.
+    /// The in-sync replicas (ISR).
     pub in_sync: Vec<BrokerId>,
-    /// Who of them left the in-sync set and still holds every acknowledged record (KIP-966);
-    /// `None` where the broker does not say.
+    /// The eligible leader replicas (KIP-966), which have left the ISR but still hold every acknowledged record. `None`
+    /// if the broker does not report them.
     pub eligible: Option<Vec<BrokerId>>,
-    /// Who was eligible last, before all of them were lost; `None` where the broker does not say.
+    /// The last known eligible leader replicas, from before all of them were lost. `None` if the broker does not report
+    /// them.
     pub last_known_eligible: Option<Vec<BrokerId>>,
-    /// Who of them is offline.
+    /// The offline replicas.
     pub offline: Vec<BrokerId>,
 }
 
@@ -80,7 +81,7 @@ pub struct TopicPages {
 }
 
 impl TopicPages {
-    /// Before the first page.
+    /// Starts at the first page of these topics.
     pub fn new(topics: impl IntoIterator<Item = String>) -> Self {
         // The broker works through the names in order, and a cursor means "from here on".
         let asked: Vec<String> = topics.into_iter().collect::<BTreeSet<_>>().into_iter().collect();
@@ -89,12 +90,12 @@ impl TopicPages {
         Self { asked, next, found: BTreeMap::new() }
     }
 
-    /// The page to ask for, or `None` when all were there.
+    /// The next page to request, or `None` after the last page.
     pub fn next(&self) -> Option<&DescribeTopicPage> {
         self.next.as_ref()
     }
 
-    /// Takes the page that [`TopicPages::next`] asked for.
+    /// Adds the response to the request from [`TopicPages::next`].
     pub fn answered(&mut self, page: TopicPage) {
         for (name, outcome) in page.topics {
             match (self.found.get_mut(&name), outcome) {
@@ -105,7 +106,7 @@ impl TopicPages {
             }
         }
         let before = self.next.take().and_then(|page| page.cursor);
-        // A cursor that does not move on would make us ask for ever.
+        // A cursor that does not advance would make the client loop forever.
         let further = page.next.filter(|cursor| before.as_ref() < Some(cursor));
         self.next = further.map(|cursor| DescribeTopicPage {
             topics: self.asked.iter().filter(|name| **name >= cursor.topic).cloned().collect(),
@@ -113,7 +114,7 @@ impl TopicPages {
         });
     }
 
-    /// What came of each topic.
+    /// The result for each topic.
     pub fn finish(mut self) -> BTreeMap<String, Result<TopicDescription, AdminError>> {
         for name in self.asked {
             self.found.entry(name.clone()).or_insert_with(|| {
@@ -128,7 +129,7 @@ impl TopicPages {
     }
 }
 
-/// Asks for one page.
+/// Requests one page.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DescribeTopicPage {
     topics: Vec<String>,
@@ -251,7 +252,7 @@ fn metadata_topic(
 ) -> Option<(String, Result<TopicDescription, Refusal>)> {
     let name = topic.name.as_ref()?.to_string();
     let subject = || Subject::Topic(name.clone());
-    // Without a leader a partition can be described all the same.
+    // A partition without a leader can still be described.
     let code = match ErrorCode::from_code(topic.error_code) {
         Some(ErrorCode::LeaderNotAvailable) => ErrorCode::None.code(),
         _ => topic.error_code,

@@ -28,7 +28,7 @@ pub struct ElectLeaders {
     pub election: ElectionType,
     /// The partitions.
     pub partitions: Vec<PartitionKey>,
-    /// How long the controller may take in milliseconds; 0 leaves it to the client.
+    /// How long the controller may take, in milliseconds. With 0 the client chooses the timeout.
     pub timeout_ms: i32,
 }
 

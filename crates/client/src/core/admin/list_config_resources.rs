@@ -1,4 +1,4 @@
-//! ListConfigResources: what there is that has configs (KIP-1142).
+//! ListConfigResources: lists the resources that have configs (KIP-1142).
 
 use super::{ConfigResource, ConfigResourceKind};
 use crate::core::Subject;
@@ -7,7 +7,7 @@ use headwater_protocol::messages::list_config_resources::{
     ListConfigResourcesRequest, ListConfigResourcesResponse,
 };
 
-/// Lists the things that have configs, those that exist only by their configs included.
+/// Lists the resources that have configs, including those that exist only through their configs.
 #[derive(Clone, Debug, Default)]
 pub struct ListConfigResources {
     /// Only these kinds; by default all.
@@ -26,7 +26,7 @@ impl Operation for ListConfigResources {
         version: i16,
     ) -> Result<ListConfigResourcesRequest, &'static str> {
         let resource_types = match (version, self.kinds.as_slice()) {
-            // The first version lists nothing else, and has no way to say so.
+            // Version 0 lists only client metrics, and has no field for resource types.
             (0, [ConfigResourceKind::ClientMetrics]) => Vec::new(),
             (0, _) => return Err("other kinds than client-metrics"),
             (_, kinds) => kinds.iter().map(|kind| kind.code()).collect(),
@@ -43,7 +43,7 @@ impl Operation for ListConfigResources {
         let resources = response.config_resources.iter().filter_map(|resource| {
             let kind = match version {
                 0 => ConfigResourceKind::ClientMetrics,
-                // A kind that this client does not know cannot be asked about either.
+                // Skip unknown kinds, because this client could not query them either.
                 _ => ConfigResourceKind::from_code(resource.resource_type)?,
             };
             Some(ConfigResource { kind, name: resource.resource_name.to_string() })

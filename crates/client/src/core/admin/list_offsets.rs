@@ -9,22 +9,22 @@ use headwater_protocol::messages::list_offsets::{
 use headwater_types::LeaderEpoch;
 use std::collections::BTreeMap;
 
-/// Which place of a log is asked for.
+/// The offset to look up in a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OffsetSpec {
-    /// The first record that is still there.
+    /// The log start offset.
     Earliest,
-    /// Behind the last record that may be read.
+    /// The offset after the last readable record.
     Latest,
     /// The first record whose timestamp is at least this, in milliseconds since 1970 (`>= 0`).
     Timestamp(i64),
     /// The record with the highest timestamp.
     MaxTimestamp,
-    /// The first record that the broker holds itself, beside remote storage.
+    /// The first record on the broker's local disk, as opposed to remote storage.
     EarliestLocal,
-    /// Behind the last record that went to remote storage.
+    /// The last record that was uploaded to remote storage.
     LatestTiered,
-    /// The first record that is to go to remote storage.
+    /// The first record that still awaits upload to remote storage.
     EarliestPendingUpload,
 }
 
@@ -43,26 +43,26 @@ impl OffsetSpec {
     }
 }
 
-/// The place that was asked for.
+/// The result of an offset lookup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListedOffset {
-    /// The offset, or `None` when no record is there, e.g. none is so young.
+    /// The offset, or `None` if no record matches, e.g. because all are older than the timestamp.
     pub offset: Option<i64>,
-    /// The record's timestamp, where one was looked up.
+    /// The record's timestamp, if the lookup returns one.
     pub timestamp: Option<i64>,
-    /// The epoch of the leader that wrote it, where it is known.
+    /// The epoch of the leader that wrote the record, if known.
     pub leader_epoch: Option<LeaderEpoch>,
 }
 
-/// Looks up places in partitions' logs.
+/// Looks up offsets in partitions' logs.
 #[derive(Clone, Debug, Default)]
 pub struct ListOffsets {
-    /// Which place in which partition.
+    /// The offset to look up in each partition.
     pub partitions: BTreeMap<PartitionKey, OffsetSpec>,
-    /// Whether records of open transactions count as not there.
+    /// Whether to use the `read_committed` isolation level, which hides the records of open transactions.
     pub read_committed: bool,
-    /// How long a broker may take that must ask remote storage, in milliseconds; 0 leaves it to
-    /// the client.
+    /// How long a broker may take for a lookup in remote storage, in milliseconds. With 0 the client chooses the
+    /// timeout.
     pub timeout_ms: i32,
 }
 

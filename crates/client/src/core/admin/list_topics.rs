@@ -1,22 +1,22 @@
-//! Every topic, by Metadata.
+//! Lists all topics with a Metadata request.
 
 use crate::core::operation::{Answers, Operation, answer, single_key};
 use crate::core::{MetadataRequestFor, Subject, metadata_request};
 use headwater_protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use headwater_types::TopicId;
 
-/// A topic in the list of all.
+/// One entry in the list of topics.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TopicListing {
     /// Its name.
     pub name: String,
-    /// Its id; zero where the broker sends none.
+    /// The topic id, or zero if the broker sends none.
     pub id: TopicId,
-    /// Whether it belongs to the broker itself, e.g. `__consumer_offsets`.
+    /// Whether it is an internal topic, e.g. `__consumer_offsets`.
     pub internal: bool,
     /// How many partitions it has.
     pub partitions: usize,
-    /// How many replicas each has: the least of them, should they differ.
+    /// The number of replicas per partition, or the smallest number if they differ.
     pub replication_factor: usize,
 }
 

@@ -46,12 +46,12 @@ impl Operation for UnregisterBroker {
     }
 }
 
-/// Lets a controller vote that observes the metadata quorum (KIP-853).
+/// Promotes a controller from observer to voter in the metadata quorum (KIP-853).
 #[derive(Clone, Debug)]
 pub struct AddRaftVoter {
     /// The controller's `node.id`.
     pub id: BrokerId,
-    /// The `directory.id` of its metadata folder.
+    /// The `directory.id` of its metadata log directory.
     pub directory: Uuid,
     /// Its controller listeners. Apache Kafka needs them; Headwater knows them already.
     pub endpoints: Vec<VoterEndpoint>,
@@ -106,7 +106,7 @@ impl Operation for AddRaftVoter {
 pub struct RemoveRaftVoter {
     /// The controller's `node.id`.
     pub id: BrokerId,
-    /// The `directory.id` of its metadata folder.
+    /// The `directory.id` of its metadata log directory.
     pub directory: Uuid,
 }
 
@@ -150,12 +150,12 @@ pub struct UpdateFeatures {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[repr(i8)]
 pub enum UpgradeType {
-    /// Upwards.
+    /// Raises the level.
     #[default]
     Upgrade = 1,
-    /// Downwards, if no metadata is lost.
+    /// Lowers the level only if no metadata is lost.
     SafeDowngrade = 2,
-    /// Downwards in any case.
+    /// Lowers the level even if metadata is lost.
     UnsafeDowngrade = 3,
 }
 

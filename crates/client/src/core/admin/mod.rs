@@ -1,5 +1,5 @@
-//! Admin calls as plain values: each file holds one call, what it is about, what comes back, and
-//! how both look on the wire. [`Run`](super::Run) carries them out.
+//! Admin calls as plain values. Each file defines one call's arguments, its result, and their wire form.
+//! [`Run`](super::Run) executes them.
 
 mod acls;
 mod alter_configs;
@@ -68,12 +68,12 @@ pub use transactions::{
     TransactionDescription, TransactionListing,
 };
 
-/// A partition by the name of its topic.
+/// A topic name and a partition index.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PartitionKey {
     /// The topic's name.
     pub topic: String,
-    /// The partition in it.
+    /// The partition index.
     pub partition: i32,
 }
 

@@ -1,5 +1,4 @@
-//! AlterPartitionReassignments and ListPartitionReassignments (KIP-455): partitions on their way to
-//! other brokers.
+//! AlterPartitionReassignments and ListPartitionReassignments (KIP-455): moving partitions to other brokers.
 
 use super::{PartitionKey, brokers, by_topic, ids, text};
 use crate::core::operation::{
@@ -17,14 +16,13 @@ use headwater_protocol::messages::list_partition_reassignments::{
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 
-/// Begins to move partitions to other brokers, or calls that off. The copying goes on after the
-/// answer: [`ListPartitionReassignments`] shows it.
+/// Starts or cancels partition reassignments. The copying continues after the response, and
+/// [`ListPartitionReassignments`] shows it.
 #[derive(Clone, Debug, Default)]
 pub struct AlterPartitionReassignments {
-    /// The brokers that shall hold each partition, the preferred leader first; `None` calls its move
-    /// off.
+    /// The target replicas of each partition, the preferred leader first. `None` cancels its reassignment.
     pub partitions: BTreeMap<PartitionKey, Option<Vec<BrokerId>>>,
-    /// How long the controller may take in milliseconds; 0 leaves it to the client.
+    /// How long the controller may take, in milliseconds. With 0 the client chooses the timeout.
     pub timeout_ms: i32,
 }
 
@@ -92,23 +90,23 @@ impl Operation for AlterPartitionReassignments {
     }
 }
 
-/// A partition that is on its way.
+/// A partition reassignment in progress.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Reassignment {
-    /// The brokers that hold it now, those that are still to come included.
+    /// The current replicas, including those being added.
     pub replicas: Vec<BrokerId>,
-    /// Those that are to hold it and do not yet.
+    /// The replicas being added.
     pub adding: Vec<BrokerId>,
-    /// Those that give it up once the others have it.
+    /// The replicas that are removed once the new ones have caught up.
     pub removing: Vec<BrokerId>,
 }
 
-/// Lists the partitions that are on their way to other brokers.
+/// Lists the partition reassignments in progress.
 #[derive(Clone, Debug, Default)]
 pub struct ListPartitionReassignments {
-    /// Only these; by default all.
+    /// The partitions to list, or `None` for all.
     pub partitions: Option<Vec<PartitionKey>>,
-    /// How long the controller may take in milliseconds; 0 leaves it to the client.
+    /// How long the controller may take, in milliseconds. With 0 the client chooses the timeout.
     pub timeout_ms: i32,
 }
 

@@ -1,10 +1,10 @@
-//! Things that have configs.
+//! Resources that have configs.
 
 use crate::core::{Destination, Subject};
 use headwater_types::BrokerId;
 use std::fmt;
 
-/// What kind of thing has configs, with Kafka's number for it.
+/// The type of a config resource, with Kafka's wire code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(i8)]
 pub enum ConfigResourceKind {
@@ -14,7 +14,7 @@ pub enum ConfigResourceKind {
     Broker = 4,
     /// The log levels of a broker.
     BrokerLogger = 8,
-    /// A subscription to clients' metrics (KIP-714).
+    /// A client metrics subscription (KIP-714).
     ClientMetrics = 16,
     /// A group.
     Group = 32,
@@ -30,12 +30,12 @@ impl ConfigResourceKind {
         ConfigResourceKind::Group,
     ];
 
-    /// Kafka's number for it.
+    /// Kafka's wire code.
     pub const fn code(self) -> i8 {
         self as i8
     }
 
-    /// The kind behind a number.
+    /// Converts from Kafka's wire code.
     pub fn from_code(code: i8) -> Option<Self> {
         Self::ALL.into_iter().find(|kind| kind.code() == code)
     }
@@ -53,12 +53,12 @@ impl fmt::Display for ConfigResourceKind {
     }
 }
 
-/// One thing that has configs.
+/// A resource that has configs.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ConfigResource {
-    /// What kind of thing.
+    /// The resource's type.
     pub kind: ConfigResourceKind,
-    /// Its name; a broker's is its id, and empty for the cluster's default.
+    /// The resource's name. For a broker this is its id, or empty for the cluster-wide default.
     pub name: String,
 }
 
@@ -73,12 +73,12 @@ impl ConfigResource {
         Self { kind: ConfigResourceKind::Broker, name: id.to_string() }
     }
 
-    /// What holds for every broker that has no value of its own.
+    /// The cluster-wide default, which applies to every broker without its own value.
     pub fn cluster_default() -> Self {
         Self { kind: ConfigResourceKind::Broker, name: String::new() }
     }
 
-    /// How errors name it.
+    /// The subject that error messages use for this resource.
     pub(super) fn subject(&self) -> Subject {
         match self.kind {
             ConfigResourceKind::Topic => Subject::Topic(self.name.clone()),
@@ -86,7 +86,8 @@ impl ConfigResource {
         }
     }
 
-    /// The broker that alone knows its own configs and log levels; anything else is `otherwise`.
+    /// Routes a broker's configs and log levels to that broker, because only it knows them. Other resources go to
+    /// `otherwise`.
     pub(super) fn own_broker_or(&self, otherwise: Destination) -> Destination {
         match self.kind {
             ConfigResourceKind::Broker | ConfigResourceKind::BrokerLogger => {

@@ -1,4 +1,4 @@
-//! SCRAM users, quotas and delegation tokens, as the admin client takes and gives them.
+//! The admin client's types for SCRAM users, quotas and delegation tokens.
 
 use headwater_security::{Principal, Secret};
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ impl QuotaEntity {
         self.with("ip", address)
     }
 
-    /// Kafka's type of each part, with its name.
+    /// The entity type and name of each part.
     pub fn parts(&self) -> impl Iterator<Item = (&str, Option<&str>)> {
         self.0.iter().rev().map(|(kind, name)| (kind.as_str(), name.as_deref()))
     }
@@ -54,15 +54,15 @@ impl fmt::Display for QuotaEntity {
     }
 }
 
-/// The wishes for a delegation token. By default the caller owns it, and it may live as long as the cluster allows.
+/// The options for a new delegation token. By default the caller owns it, and it has the cluster's maximum lifetime.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct NewDelegationToken {
-    /// Another owner than the caller (KIP-373).
+    /// An owner other than the caller (KIP-373).
     pub owner: Option<Principal>,
     /// Principals that may renew it besides the owner.
     pub renewers: Vec<Principal>,
-    /// No renewal makes it live longer.
+    /// The maximum lifetime, which no renewal can extend.
     pub lifetime_max: Option<Duration>,
 }
 
@@ -72,19 +72,19 @@ pub struct NewDelegationToken {
 pub struct DelegationToken {
     /// The user name of the login.
     pub id: String,
-    /// In base64 it is the password of the login.
+    /// The token's HMAC. Its base64 form is the login's password.
     pub hmac: Secret,
     /// The principal of the login.
     pub owner: Principal,
-    /// The principal that has created it. Brokers before Kafka 3.3 name none.
+    /// The principal that created the token. Brokers before Kafka 3.3 do not report it.
     pub requester: Option<Principal>,
     /// Principals that may renew it besides the owner.
     pub renewers: Vec<Principal>,
     /// When it was created, in milliseconds since 1970.
     pub issued_ms: i64,
-    /// When it ends unless it is renewed.
+    /// When the token expires unless it is renewed.
     pub expires_ms: i64,
-    /// When it ends at the latest.
+    /// The latest expiry time that renewals can reach.
     pub expires_ms_max: i64,
 }
 

@@ -1,4 +1,4 @@
-//! Every call at every version, and what is particular to some.
+//! Tests of every call at every version, and of the special cases of some calls.
 
 use super::*;
 use crate::core::operation::Operation;
@@ -15,7 +15,7 @@ use headwater_protocol::messages::list_offsets::{
 use headwater_protocol::{ApiKey, Request};
 use headwater_types::{BrokerId, EndOffset, Uuid};
 
-/// The versions in which a call can be said; in each of them its request must be encodable.
+/// The versions that can express a call. Asserts that its request encodes in each of them.
 pub(super) fn sayable<O: Operation>(operation: &O) -> Vec<i16> {
     let keys = operation.keys();
     let versions = <O::Request as Request>::VERSIONS;
@@ -53,7 +53,7 @@ fn every_call_can_be_sent_in_every_version_that_can_express_it() {
     assert_eq!(sayable(&creation(topic)), all::<CreateTopics>());
     let placed = NewTopic { assignment: [(0, vec![BrokerId(1)])].into(), ..Default::default() };
     assert_eq!(sayable(&creation(placed)), all::<CreateTopics>());
-    // "As the cluster says" has a number for it since version 4.
+    // A request can use the cluster's defaults only since version 4.
     assert_eq!(sayable(&creation(NewTopic::default())), [4, 5, 6, 7]);
 
     let deletion = |key| DeleteTopics { topics: vec![key], timeout_ms: 1 };
@@ -206,7 +206,7 @@ fn a_created_topic_says_what_the_broker_says() {
         let answers = call.answered(&[], response.clone(), version);
         answers.into_iter().next().unwrap().1.unwrap()
     };
-    // Zeros before version 5 are the decoder's, not the broker's.
+    // Before version 5, the values are the decoder's defaults and do not come from the broker.
     assert_eq!(created(4).partitions, None);
 }
 
@@ -241,7 +241,7 @@ fn page(topics: &[(&str, &[i32])], next: Option<(&str, i32)>) -> TopicPage {
 
 type Place = Option<(String, i32)>;
 
-/// The topics and the cursor that the next page is asked by.
+/// The topics and the cursor in the request for the next page.
 fn asked(pages: &TopicPages) -> Option<(Vec<String>, Place)> {
     let request = pages.next()?.request(&[()], 0).unwrap();
     let topics = request.topics.iter().map(|topic| topic.name.to_string()).collect();

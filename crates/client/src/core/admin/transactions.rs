@@ -25,11 +25,11 @@ pub struct ListTransactions {
     pub brokers: Vec<BrokerId>,
     /// Kafka's names of states, such as `Ongoing`; empty means any.
     pub states: Vec<String>,
-    /// Empty means any.
+    /// The producer ids to match. Empty means any.
     pub producers: Vec<ProducerId>,
-    /// The newest transaction of the id has begun longer ago than this, in ms.
+    /// Only ids whose latest transaction began more than this many ms ago.
     pub older_than_ms: Option<i64>,
-    /// The whole id matches this regular expression.
+    /// Only ids that fully match this regular expression.
     pub pattern: Option<String>,
 }
 
@@ -39,7 +39,7 @@ pub struct ListTransactions {
 pub struct TransactionListing {
     /// The transactional id.
     pub id: String,
-    /// Its present producer.
+    /// Its current producer id.
     pub producer: ProducerId,
     /// Kafka's name of its state.
     pub state: String,
@@ -151,7 +151,7 @@ impl Operation for FindTransactionCoordinators {
     }
 }
 
-/// Describes transactional ids. A broker that has given an id up is not asked again.
+/// Describes transactional ids. Does not retry at a broker that no longer coordinates an id.
 #[derive(Clone, Debug, Default)]
 pub struct DescribeTransactions {
     /// Each id with its coordinator.
@@ -166,7 +166,7 @@ pub struct TransactionDescription {
     pub coordinator: BrokerId,
     /// Kafka's name of the state.
     pub state: String,
-    /// The present producer.
+    /// The current producer id.
     pub producer: ProducerId,
     /// Its epoch.
     pub epoch: ProducerEpoch,
@@ -243,13 +243,13 @@ impl Operation for DescribeTransactions {
     }
 }
 
-/// Aborts a hanging transaction in one partition, behind its coordinator's back. If the producer lives, it may commit the
-/// rest.
+/// Aborts a hanging transaction in one partition, bypassing its coordinator. If the producer is still alive, it may
+/// commit in the other partitions.
 #[derive(Clone, Debug)]
 pub struct AbortTransaction {
     /// The partition.
     pub partition: PartitionKey,
-    /// The producer, as [`DescribeProducers`](super::DescribeProducers) has named it.
+    /// The producer, as [`DescribeProducers`](super::DescribeProducers) returned it.
     pub producer: super::ActiveProducer,
 }
 

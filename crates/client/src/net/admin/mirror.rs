@@ -19,22 +19,22 @@ impl AdminClient {
     /// If the future is dropped, a change may still take effect.
     ///
     /// # Errors
-    /// The broker refuses, does not answer, or does not know the API.
+    /// The broker rejects the request, does not respond, or does not know the API.
     pub async fn mirror(
         &self,
         broker: Option<BrokerId>,
         mut request: MirrorRequest,
     ) -> Result<MirrorResponse, AdminError> {
-        // The broker gives up first, because it can name the cause.
+        // Let the broker time out before the client, because it can report the cause.
         let mut patience_ms = 0;
         self.fill(&mut patience_ms);
         request.timeout_ms = request.timeout_ms.min(patience_ms - patience_ms / 10);
         only(self.client.run(MirrorCall { broker, request }).await)
     }
 
-    /// Those of the topics that are or were mirrored. There are none if the broker does not know the API.
+    /// The origins of those `topics` that are or were mirrored. Empty if the broker does not know the API.
     ///
-    /// For an empty list it gives any one such topic. Cancel-safe: it changes nothing.
+    /// For an empty list it returns any one such topic. Cancel-safe: it changes nothing.
     ///
     /// # Errors
     /// No broker answers.

@@ -45,7 +45,7 @@ impl AdminClient {
     pub async fn describe_scram_users(
         &self,
     ) -> Result<BTreeMap<String, BTreeMap<ScramHash, i32>>, AdminError> {
-        // Null means all users too, but Kafka 4.3.1 never answers if it refuses such a request.
+        // Null also means all users, but Kafka 4.3.1 sends no response when it rejects such a request.
         let users = Some(Vec::new());
         let request = DescribeUserScramCredentialsRequest { users, ..Default::default() };
         let response = self
@@ -65,7 +65,8 @@ impl AdminClient {
     /// Creates a user, or changes its password for one mechanism. The broker gets only a salted hash of it.
     ///
     /// # Errors
-    /// The password is empty, the iterations are not from 4096 to 16384, or the cluster refuses or does not answer.
+    /// The password is empty, the iterations are not from 4096 to 16384, or the cluster rejects the request or does not
+    /// respond.
     pub async fn set_scram_password(
         &self,
         user: &str,
@@ -104,7 +105,7 @@ impl AdminClient {
     /// Deletes a user's password for one mechanism. Its open connections last until their sessions end.
     ///
     /// # Errors
-    /// The user has no such password, or the cluster refuses or does not answer.
+    /// The user has no such password, or the cluster rejects the request or does not respond.
     pub async fn delete_scram_password(
         &self,
         user: &str,
@@ -125,7 +126,7 @@ impl AdminClient {
     /// The quotas of all entities that have the parts of `filter`. The default filter matches all.
     ///
     /// # Errors
-    /// The cluster refuses or does not answer.
+    /// The cluster rejects the request or does not respond.
     pub async fn describe_quotas(
         &self,
         filter: &QuotaEntity,
@@ -157,7 +158,7 @@ impl AdminClient {
     /// Sets quotas of an entity by Kafka's names, such as `producer_byte_rate`. `None` removes one.
     ///
     /// # Errors
-    /// The cluster refuses or does not answer.
+    /// The cluster rejects the request or does not respond.
     pub async fn alter_quotas(
         &self,
         entity: &QuotaEntity,
@@ -188,7 +189,7 @@ impl AdminClient {
     /// Creates a delegation token.
     ///
     /// # Errors
-    /// The cluster has tokens turned off, refuses the caller, or does not answer.
+    /// The cluster has tokens turned off, rejects the caller, or does not respond.
     pub async fn create_delegation_token(
         &self,
         new: NewDelegationToken,
@@ -198,7 +199,7 @@ impl AdminClient {
             principal_name: Str::from(renewer.name()),
             ..Default::default()
         });
-        // A broker takes 0 for its longest lifetime.
+        // Send at least 1 ms, because a broker treats 0 as its maximum lifetime.
         let max_lifetime_ms = new.lifetime_max.map_or(-1, |time| millis(time).max(1));
         let mut request = CreateDelegationTokenRequest {
             renewers: renewers.collect(),
@@ -254,7 +255,8 @@ impl AdminClient {
         Ok(tokens.collect())
     }
 
-    /// Lets a token live for `period` from now on, by default for the cluster's. Gives its new end in milliseconds since 1970.
+    /// Renews a token for `period` from now, or by default for the cluster's renewal period. Returns the new expiry
+    /// time in milliseconds since 1970.
     ///
     /// # Errors
     /// The token is unknown or has expired, the caller may not renew it, or no broker answers.
@@ -274,7 +276,7 @@ impl AdminClient {
             .expiry_timestamp_ms)
     }
 
-    /// Ends a token `after` some time, by default at once. Gives its new end in milliseconds since 1970.
+    /// Expires a token `after` some time, by default at once. Returns the new expiry time in milliseconds since 1970.
     ///
     /// # Errors
     /// As [`AdminClient::renew_delegation_token`].

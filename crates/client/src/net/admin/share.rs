@@ -28,7 +28,7 @@ impl AdminClient {
         self.client.run(AlterShareOffsets::new(group, offsets)).await
     }
 
-    /// Deletes the state of a share group without members in these topics.
+    /// Deletes a share group's state for these topics. The group must have no members.
     ///
     /// If the future is dropped, some or all of it may still be deleted.
     pub async fn delete_share_group_offsets(

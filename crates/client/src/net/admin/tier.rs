@@ -15,13 +15,13 @@ impl AdminClient {
     /// If the future is dropped, a restore may still take effect.
     ///
     /// # Errors
-    /// The broker refuses, does not answer, or does not know the API.
+    /// The broker rejects the request, does not respond, or does not know the API.
     pub async fn tier(
         &self,
         broker: BrokerId,
         mut request: TierRequest,
     ) -> Result<TierResponse, AdminError> {
-        // The broker gives up first, because it can name the cause.
+        // Let the broker time out before the client, because it can report the cause.
         let mut patience_ms = 0;
         self.fill(&mut patience_ms);
         request.timeout_ms = patience_ms - patience_ms / 10;

@@ -1,7 +1,7 @@
 //! The SASL login of a connection: the first one, and those that renew its session (KIP-368).
 //!
-//! The connection's task logs in, so a caller that is dropped leaves no half login behind. No other request may come
-//! between the steps. Callers therefore wait from `login_due_ms` on, and only a finished login moves that time.
+//! The connection's task performs the login, so dropping a caller cannot leave it half finished. No other request may
+//! come between its steps. Callers therefore wait from `login_due_ms` on, and only a finished login advances that time.
 
 use super::{Connection, Shared, State, Waiter, refused};
 use crate::core::{CallError, ConnectionError, SendError};
@@ -16,9 +16,10 @@ use headwater_types::ErrorCode;
 use parking_lot::MutexGuard;
 use tokio::sync::oneshot;
 
-/// The part of a session that is used, in percent. The rest is for requests that are on their way.
+/// The percentage of a session's lifetime after which the client reauthenticates. The rest is a margin for requests in
+/// flight.
 const SESSION_PERCENT: u64 = 85;
-/// Kafka refuses a second renewal within a second.
+/// Kafka rejects two reauthentications within one second.
 const SESSION_MS_MIN: u64 = 1_001;
 
 /// Logs in whenever a caller needs it, until a login fails. An idle connection renews nothing.
@@ -29,7 +30,7 @@ pub(super) async fn serve(shared: &Shared, security: Option<Security>) -> Connec
         if shared.state.lock().login_due_ms > shared.now_ms() {
             continue;
         }
-        // In a box, so that connections without SASL do not carry its room.
+        // Boxed, so that this future does not enlarge the task of a connection without SASL.
         match Box::pin(log_in(shared, &security)).await {
             Ok(lifetime_ms) => {
                 shared.state.lock().login_due_ms = due_ms(shared.now_ms(), lifetime_ms)
@@ -47,7 +48,7 @@ fn due_ms(now_ms: u64, lifetime_ms: i64) -> u64 {
     }
 }
 
-/// Gives the lifetime of the session, or 0 if it has no end.
+/// Returns the lifetime of the session, or 0 if it never expires.
 async fn log_in(shared: &Shared, security: &Security) -> Result<i64, ConnectionError> {
     let Some(mut login) = security.begin_login().await? else { return Ok(0) };
     let mechanism = login.mechanism();
@@ -104,7 +105,7 @@ fn offered(greeting: &SaslHandshakeResponse) -> String {
 }
 
 impl Shared {
-    /// Locks the state, once the session takes requests or the connection is over.
+    /// Waits until the session is authenticated or the connection is closed, and returns the locked state.
     pub(super) async fn logged_in(&self) -> MutexGuard<'_, State> {
         loop {
             let ended = {
@@ -156,7 +157,8 @@ impl Connection {
         !state.has_served && state.core.end() == Some(&ConnectionError::ClosedByPeer)
     }
 
-    /// Asks whether the listener wants a login. Such a listener closes at any other request, as a stopping broker does.
+    /// Probes whether the listener requires SASL. Such a listener closes the connection on any other request, which
+    /// looks like a broker shutting down.
     pub(in crate::net) async fn check_needs_no_login(&self) -> Result<(), CallError> {
         if self.version::<SaslHandshakeRequest>().is_err() {
             return Ok(());

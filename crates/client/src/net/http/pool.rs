@@ -25,14 +25,14 @@ use tokio::io::{AsyncRead, AsyncWrite, Join};
 use tokio::runtime::{self, Handle};
 use tokio_rustls::rustls::{self, ClientConfig};
 
-/// The default time for which an idle connection is used again. Our services and Jetty close it after 30 s.
+/// How long an idle connection may be reused by default. Our services and Jetty close it after 30 s.
 pub(super) const IDLE_TIME: Duration = Duration::from_secs(20);
 const IDLE_TIME_MAX: Duration = Duration::from_secs(3600);
-/// The idle connections of one runtime to one server.
+/// The maximum number of idle connections per runtime and server.
 const IDLE_CONNECTIONS_MAX: usize = 8;
-/// The pairs of a runtime and a server that have idle connections. An entry stays when its runtime ends.
+/// The maximum number of (runtime, server) entries. An entry is not removed when its runtime ends.
 const ENTRIES_MAX: usize = 256;
-/// The pool may finish a connection that no call waits for, so the call's own limit is not enough.
+/// The pool may keep connecting after the call has stopped waiting, so the call's own timeout is not enough.
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The idle connections of one TLS identity. Dropping the pool closes them.
@@ -56,7 +56,8 @@ impl Pool {
         Self { tls, idle_time: idle_time.min(IDLE_TIME_MAX), entries: Mutex::default() }
     }
 
-    /// Sends a request that may be repeated, because a server can close an idle connection at any moment.
+    /// Sends a request on a pooled connection. It must be safe to repeat, because a server can close an idle connection
+    /// at any moment.
     pub async fn send(&self, request: Request) -> io::Result<Answer> {
         let (runtime, tls) = (Handle::current().id(), self.tls.tls_config());
         let server = request.uri().authority().cloned();
@@ -103,7 +104,7 @@ pub(super) async fn send_once(tls: Option<&Security>, request: Request) -> io::R
     client.request(request).await.map_err(io_error)
 }
 
-/// Callers choose their advice by the kind of a failure to connect, and by the error of TLS in it.
+/// Preserves the kind of a connect error and any TLS error in it, because callers choose their advice from them.
 fn io_error(error: Error) -> io::Error {
     let cause = error.source().unwrap_or(&error);
     let Some(cause) = cause.downcast_ref::<io::Error>() else { return with_causes(cause) };
@@ -143,7 +144,7 @@ async fn connect(tls: Security, server: Uri) -> io::Result<Socket> {
 
 type Joined = Join<Box<dyn AsyncRead + Send + Unpin>, Box<dyn AsyncWrite + Send + Unpin>>;
 
-/// The pool needs a trait that only a type of this crate can get.
+/// A newtype, because the pool needs a trait that the orphan rule only lets us implement for a local type.
 struct Socket(TokioIo<Joined>);
 
 impl Connection for Socket {

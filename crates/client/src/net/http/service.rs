@@ -20,13 +20,13 @@ const STORE_ENDINGS: [&str; 5] = ["location", "certificates", "chain", "key", "p
 
 /// A client for the servers of one service. Clones share their connections.
 ///
-/// The `url` of each [`Call`] is a path here, and its `tls` does not count.
+/// Here the `url` of each [`Call`] is a path, and its `tls` is ignored.
 ///
 /// Only a `GET` and a [repeatable](Call::is_repeatable) call use idle connections and go on to the next server. Any other
 /// call is sent once, on a new connection. On an old one it could fail without telling whether it was carried out.
 #[derive(Clone)]
 pub struct ServiceClient {
-    /// It replaces the logins of the URLs.
+    /// If set, overrides the credentials in the URLs.
     pub login: Option<Authorization>,
     /// Never empty.
     servers: Arc<[ServiceUrl]>,
@@ -41,8 +41,8 @@ impl ServiceClient {
         Self::of(vec![server], tls)
     }
 
-    /// Reads URLs with commas, and the `ssl.*` settings of Kafka's clients. If these name a store or include
-    /// `security.protocol`, all URLs must use TLS, and that is the default for `HOST:PORT`.
+    /// Parses comma-separated URLs and the `ssl.*` settings of Kafka's clients. If the settings name a key store or
+    /// trust store, or include `security.protocol`, all URLs must use TLS, and `HOST:PORT` defaults to it.
     ///
     /// # Errors
     /// A URL is malformed, or the TLS settings cannot be honoured. The caller adds the name of its setting.
@@ -105,17 +105,17 @@ impl ServiceClient {
         self.current.store((self.current.load(Relaxed) + steps) % self.servers.len(), Relaxed);
     }
 
-    /// Gives the first whole answer.
+    /// Returns the first complete response.
     ///
     /// # Errors
-    /// The failure of the last server that was asked. No status code is an error.
+    /// The error from the last server tried. An HTTP error status is returned as `Ok`.
     pub async fn send(&self, call: Call<'_>) -> io::Result<Response> {
         let outcome = self.fail_over(call, |_, outcome| outcome).await;
         outcome.map_err(|mut all| all.pop().unwrap_or_else(|| io::ErrorKind::NotFound.into()))
     }
 
-    /// Asks each server in turn, until `read` accepts an outcome. It gets the server's URL too. The next call begins with
-    /// that server.
+    /// Tries each server in turn, until `read` accepts an outcome. `read` also gets the server's URL. The next call
+    /// starts with the server that succeeded.
     ///
     /// # Errors
     /// The errors of `read`, one for each server that was asked.
@@ -146,7 +146,7 @@ impl ServiceClient {
     /// As [`Call::open`], at the current server.
     ///
     /// # Errors
-    /// No head came in time.
+    /// The response headers did not arrive in time.
     pub async fn open(&self, mut call: Call<'_>) -> io::Result<Streamed> {
         let server = self.servers.get(self.current.load(Relaxed)).ok_or(io::ErrorKind::NotFound)?;
         let body = mem::take(&mut call.body).into();
@@ -160,7 +160,7 @@ impl ServiceClient {
             return call.whole(send_once(Some(&self.pool.tls), request)).await;
         }
         let authority = request.uri().authority().cloned();
-        // If the server's machine has gone, each idle connection would cost another timeout.
+        // Close the idle connections after an error. If the host is down, each would cost another timeout.
         call.whole(self.pool.send(request))
             .await
             .inspect_err(|_| self.pool.clear(authority.as_ref()))
@@ -183,7 +183,7 @@ impl fmt::Debug for ServiceClient {
 pub struct ServiceUrl {
     /// With a scheme, and without a login or a final slash.
     pub url: String,
-    /// Only this server gets it.
+    /// The credentials from the URL. They are sent only to this server.
     pub login: Option<Authorization>,
 }
 
@@ -199,7 +199,7 @@ impl ServiceUrl {
     fn read(text: &str, default_scheme: &str) -> Result<Self, &'static str> {
         let text = text.trim();
         let (scheme, rest) = text.split_once("://").unwrap_or((default_scheme, text));
-        // The last `@` counts, because people do not encode their passwords.
+        // Split at the last `@`, because users often do not percent-encode their passwords.
         let (login, rest) = rest.rsplit_once('@').map_or((None, rest), |it| (Some(it.0), it.1));
         let url = format!("{}://{}", scheme.to_ascii_lowercase(), rest.trim_end_matches('/'));
         let is_plain = |byte: u8| byte.is_ascii_graphic() && !b"?#\"\\".contains(&byte);

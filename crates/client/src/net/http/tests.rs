@@ -19,8 +19,8 @@ struct Server {
 }
 
 impl Server {
-    /// After `answers` on one connection, the server closes it at the next request. That is what a client sees of a server
-    /// that has restarted, or that closes an idle connection just then.
+    /// After `answers` responses on one connection, the server closes it at the next request. To the client this looks
+    /// like a restarted server, or one that closes an idle connection at that moment.
     async fn start(answers: usize) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (address, (sender, seen)) = (listener.local_addr().unwrap(), mpsc::unbounded_channel());

@@ -11,14 +11,14 @@ use headwater_security::jaas::Module;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use std::time::Duration;
 
-/// The default of the time to connect, and of the time to read.
+/// The default connect timeout and read timeout.
 const TIMEOUT_MS: u32 = 5_000;
-/// How long a token is used whose server names no lifetime.
+/// How long a token is used if the server gives no lifetime.
 const UNKNOWN_LIFETIME: Duration = Duration::from_secs(30);
 
 pub(super) struct Endpoint {
     url: String,
-    /// Its name in errors. The rest of the URL may hold a secret.
+    /// The server's address, for error messages. The rest of the URL may hold a secret.
     server: String,
     login: Authorization,
     form: String,
@@ -57,7 +57,8 @@ impl Endpoint {
             });
             ms.unwrap_or(Ok(TIMEOUT_MS)).map(|ms| Duration::from_millis(ms.into()))
         };
-        // The brokers' stores do not count here. Java has the server's among the JAAS options.
+        // The key store and trust store for brokers do not apply here. Java reads those for the token server from the
+        // JAAS options.
         let of_https = |name: &str| match name {
             "ssl.ca.location" => lookup("https.ca.location"),
             "ssl.truststore.certificates" => lookup("https.ca.pem").or_else(|| option(name)),

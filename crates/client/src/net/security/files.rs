@@ -1,4 +1,4 @@
-//! Reads the small files that settings stand in or name.
+//! Reads properties files, and the small files that settings refer to.
 
 use super::unusable;
 use crate::core::ConfigError;
@@ -6,7 +6,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
-/// A store with all public authorities has about 250 KiB.
+/// A trust store with all public CAs is about 250 KiB.
 const FILE_BYTES_MAX: u64 = 16 << 20;
 
 /// Reads a `.properties` file, for the `from_properties` of any client.

@@ -51,7 +51,7 @@ type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 /// Each kind of client also starts from a whole file: see [`read_properties`].
 #[derive(Clone, Default)]
 pub struct Security {
-    /// `None` is TCP.
+    /// The underlying transport. `None` means TCP.
     beneath: Option<Arc<dyn Transport>>,
     #[cfg(feature = "tls")]
     tls: Option<tls::Tls>,
@@ -59,7 +59,7 @@ pub struct Security {
 }
 
 impl Security {
-    /// Reads the settings of TLS and SASL, and the files that they name. It passes over all other settings.
+    /// Reads the TLS and SASL settings, and the files that they name. Ignores all other settings.
     ///
     /// # Errors
     /// A setting is unknown or cannot be honoured, or a file cannot be used.
@@ -69,7 +69,7 @@ impl Security {
         Ok(Self::split(properties)?.0)
     }
 
-    /// The same, and gives the other settings back.
+    /// Like `from_properties`, but also returns the other settings.
     ///
     /// # Errors
     /// As [`Security::from_properties`].
@@ -83,8 +83,9 @@ impl Security {
         Ok((Self::of(&Settings::new(&own)?)?, others))
     }
 
-    /// Reads a file that several kinds of clients share, as cloud providers give it out. `config` gets the other settings.
-    /// A name that it does not know is ignored with a warning, unless the name looks misspelt or asks for protection.
+    /// Reads properties that several kinds of clients share, like the files that cloud providers supply. `config` gets
+    /// the non-security settings. A name that it does not know is ignored with a warning, unless the name looks
+    /// misspelt or security-related.
     ///
     /// ```
     /// use headwater_client::{ClientConfig, Security};
@@ -128,8 +129,8 @@ impl Security {
                 .any(|prefix| name.starts_with(prefix))
     }
 
-    /// Logs in by OAUTHBEARER with the tokens of a function, in place of any other login. The client calls it again when
-    /// four fifths of a token's lifetime are over. After an error it uses the last token until that expires, and retries.
+    /// Logs in with OAUTHBEARER using tokens from `next`, in place of any other login. The client calls `next` again
+    /// after 80 % of a token's lifetime. After an error it retries, and uses the last token until that expires.
     ///
     /// ```
     /// use headwater_client::{OAuthToken, Security};
@@ -170,7 +171,8 @@ impl Security {
         if self.has_sasl() { "SASL_PLAINTEXT" } else { "PLAINTEXT" }
     }
 
-    /// Takes the protocol off addresses like `SASL_SSL://host:9092`. Another protocol stays, and is refused later.
+    /// Strips the configured protocol from addresses like `SASL_SSL://host:9092`. Any other protocol is left in place
+    /// and rejected later.
     #[doc(hidden)]
     pub fn without_scheme(&self, addresses: &str) -> String {
         let bare = addresses.split(',').map(|address| match address.trim().split_once("://") {
@@ -180,7 +182,8 @@ impl Security {
         bare.collect::<Vec<_>>().join(",")
     }
 
-    /// Logs in as `sasl.mechanism` and the other settings of SASL say. Only the other crates of Headwater use it.
+    /// Configures the login from `sasl.mechanism` and the other SASL settings. Only the other crates of Headwater use
+    /// it.
     #[doc(hidden)]
     pub fn with_sasl(
         mut self,
@@ -266,7 +269,7 @@ impl fmt::Debug for Security {
     }
 }
 
-/// The refusal of TLS in a transport's error. All other errors may pass.
+/// Extracts a permanent TLS failure from a transport error. All other errors may be transient.
 pub(super) fn refusal_in(error: &io::Error) -> Option<ConnectionError> {
     let cause = error.get_ref()?;
     #[cfg(feature = "tls")]

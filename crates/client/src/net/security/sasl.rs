@@ -8,7 +8,7 @@ use headwater_security::sasl::{self, ClientLogin, Credentials, Mechanism, Random
 
 pub(super) const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
-/// The source of each login.
+/// The source of the credentials for each login.
 pub(super) enum Sasl {
     Password(Credentials),
     Tokens(Tokens),

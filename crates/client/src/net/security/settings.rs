@@ -1,4 +1,4 @@
-//! The names of the settings of TLS and SASL. An unknown one is refused, because it may ask for a protection.
+//! The names of the TLS and SASL settings. An unknown name is rejected, because ignoring it could weaken security.
 
 use super::unusable;
 use crate::core::{ConfigError, warn_without_effect};
@@ -36,7 +36,7 @@ const PROTECTING: &[&str] = &[
     "ssl.truststore.password",
 ];
 
-/// Settings that templates also hold for open clusters.
+/// Settings that config templates include even for unsecured clusters.
 const TUNING: &[&str] = &[
     "sasl.login.connect.timeout.ms",
     "sasl.login.read.timeout.ms",
@@ -55,7 +55,7 @@ const TUNING: &[&str] = &[
     "ssl.truststore.type",
 ];
 
-/// The beginnings of names that change nothing here. Most are settings of brokers or of Java's threads.
+/// Prefixes of settings that have no effect here. Most configure brokers or the Java client's threads.
 const WITHOUT_EFFECT: &[&str] = &[
     "sasl.enabled.mechanisms",
     "sasl.kerberos.",
@@ -72,7 +72,7 @@ const WITHOUT_EFFECT: &[&str] = &[
     "ssl.client.auth",
 ];
 
-/// Names of librdkafka, each with the name that the same setting has in Java.
+/// Pairs of a librdkafka setting and its Java name.
 const OF_LIBRDKAFKA: &[(&str, &str)] = &[
     ("sasl.mechanisms", "sasl.mechanism"),
     ("sasl.oauthbearer.client.id", "sasl.oauthbearer.client.credentials.client.id"),
@@ -85,7 +85,7 @@ const OF_LIBRDKAFKA: &[(&str, &str)] = &[
 const OWN_TOKENS: &str = "pass the token by a file: URL in sasl.oauthbearer.token.endpoint.url, or by Security::with_tokens";
 const NO_OPENSSL: &str = "the client does not use OpenSSL; remove the setting";
 
-/// The beginning of a name, the only value that is taken, and the reason against the others.
+/// Restricted settings: the name prefix, the only accepted value, and the reason for rejecting other values.
 const REFUSED: &[(&str, &str, &str)] = &[
     ("enable.sasl.oauthbearer.unsecure.jwt", "false", OWN_TOKENS),
     (
@@ -107,7 +107,8 @@ const REFUSED: &[(&str, &str, &str)] = &[
 /// The one setting whose empty value differs from its default.
 const CHECKS_NAME: &str = "ssl.endpoint.identification.algorithm";
 
-/// The given settings, under Java's names where there are two. Of several values the last one counts.
+/// The user's settings, with librdkafka's aliases mapped to Java's names. If a setting is repeated, the last value
+/// wins.
 pub(super) struct Settings(BTreeMap<&'static str, String>);
 
 /// The parts of `security.protocol`.
@@ -157,7 +158,8 @@ impl Settings {
         self.0.get(name).map(String::as_str)
     }
 
-    /// Reads `security.protocol`. Credentials and stores beside PLAINTEXT are refused, because the user expects them to work.
+    /// Reads `security.protocol`. Rejects credentials and TLS stores combined with PLAINTEXT, because the user expects
+    /// them to take effect.
     pub fn protocol(&self) -> Result<Protocol, ConfigError> {
         let value = self.get("security.protocol").unwrap_or("PLAINTEXT");
         let (has_tls, has_sasl) = match value.to_ascii_uppercase().as_str() {
@@ -165,7 +167,7 @@ impl Settings {
             "SSL" => (true, false),
             "SASL_PLAINTEXT" => (false, true),
             "SASL_SSL" => (true, true),
-            // The value is not shown: in a file that has lost its line ends it holds the password.
+            // Do not show the value: if the file has lost its line breaks, the value includes the password.
             _ => {
                 return Err(unusable(
                     "security.protocol must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL",

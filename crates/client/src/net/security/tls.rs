@@ -1,4 +1,4 @@
-//! TLS around the connections of another transport. It tells a refusal from a failure that may pass.
+//! Wraps another transport's connections in TLS, and distinguishes permanent failures from transient ones.
 
 use super::{Lookup, Security, files, unusable};
 use crate::core::{Address, ConfigError, ConnectionConfig, ConnectionError};
@@ -13,7 +13,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{self, AlertDescription, CertificateError, ClientConfig};
 
-/// Files of librdkafka, each with the setting that takes its content in Java.
+/// librdkafka's settings for PEM files, each with the Java setting that takes the file's content.
 const PEM_FILES: [(&str, &str); 3] = [
     ("ssl.ca.location", "ssl.truststore.certificates"),
     ("ssl.certificate.location", "ssl.keystore.certificate.chain"),
@@ -35,7 +35,7 @@ impl Security {
         Self { tls: Some(Tls(Arc::new(current))), ..self }
     }
 
-    /// Its TLS, else one that trusts the system's certificates.
+    /// The configured TLS, or else a default that trusts the system's certificates.
     pub(in crate::net) fn https(&self) -> io::Result<Tls> {
         self.tls.clone().map_or_else(|| Tls::new(&|_| None).map_err(io::Error::other), Ok)
     }
@@ -57,7 +57,8 @@ impl Tls {
             if let Some(path) = lookup(name).filter(is_file) {
                 let text = files::read_text(&path)
                     .map_err(|error| unusable(format!("{name}={path}: {error}")))?;
-                // An empty file must not count as no setting, which trusts the system's certificates.
+                // An empty file must not count as an unset setting, because the client would then trust the system's
+                // certificates.
                 if !text.contains("-----BEGIN") {
                     return Err(unusable(format!(
                         "{name}={path}: the file is not in the PEM format"
@@ -125,8 +126,9 @@ impl Tls {
     }
 }
 
-/// A listener without TLS closes in the handshake, as a stopping broker does. One ApiVersions request tells them apart.
-/// It carries nothing of the user's, and its connection serves nothing else.
+/// Probes whether the listener is plaintext. Such a listener closes the connection during the TLS handshake, like a
+/// broker that is shutting down; an ApiVersions request tells them apart. The probe carries no user data, and its
+/// connection is not reused.
 async fn answers_plainly(beneath: &dyn Transport, address: &Address, timeout: Duration) -> bool {
     !beneath.security_settings().is_some_and(Security::has_sasl)
         && Connection::open(beneath, address, None, ConnectionConfig::default(), timeout)
@@ -141,7 +143,7 @@ fn without_tls() -> ConnectionError {
     }
 }
 
-/// The error for a failure that each new connection would meet too.
+/// Converts a permanent TLS failure, which every new connection would hit too. Returns `None` for other errors.
 pub(super) fn refusal(error: &rustls::Error) -> Option<ConnectionError> {
     use AlertDescription as Alert;
     use rustls::Error::{AlertReceived, InvalidCertificate, PeerIncompatible};

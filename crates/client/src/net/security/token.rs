@@ -1,4 +1,5 @@
-//! OAuth tokens. All connections of a client share one, and the first login that finds it old gets the next.
+//! OAuth tokens. All connections of a client share one token. The first login that finds it near expiry fetches a new
+//! one.
 
 use super::files;
 use crate::core::ConnectionError;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::time::{Instant, timeout};
 
-/// How long a program's function may take for a token.
+/// The timeout for the application's token function.
 const FUNCTION_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time between two requests for a token after a failure, so that many connections do not flood the token server.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -40,9 +41,9 @@ impl OAuthToken {
 type Next = Pin<Box<dyn Future<Output = Result<OAuthToken, Box<dyn Error + Send + Sync>>> + Send>>;
 
 pub(super) enum Source {
-    /// The program may still give a function.
+    /// No source yet. The application may still supply a token function.
     Missing,
-    /// Each login reads it, because another program renews it.
+    /// A token file. Each login reads it again, because another program renews it.
     File(String),
     #[cfg(feature = "tls")]
     Endpoint(Box<super::endpoint::Endpoint>),
@@ -52,7 +53,7 @@ pub(super) enum Source {
 pub(super) struct Tokens {
     source: Source,
     pub extensions: Vec<(String, String)>,
-    /// Locked while a token is fetched, so that logins at the same time fetch one.
+    /// Locked while a token is fetched, so that concurrent logins fetch only one.
     cache: Box<Mutex<Cache>>,
 }
 
@@ -99,7 +100,7 @@ impl Tokens {
         Ok(held.credentials.clone())
     }
 
-    /// A broker has refused the token. Its key may have been withdrawn, so it is replaced soon.
+    /// Expires the token soon after a broker has rejected it, because its signing key may have been revoked.
     pub fn refused(&self) {
         if let Ok(mut cache) = self.cache.try_lock()
             && let Some(held) = &mut cache.held
@@ -121,7 +122,7 @@ impl Tokens {
             }
             Source::File(path) => {
                 match files::read_text(path).map_err(|error| no_token(path, error))?.trim() {
-                    // Its writer may have just begun.
+                    // Another program may be rewriting the file, so treat this as transient.
                     "" => return Err(no_token(path, "the file is empty")),
                     text => OAuthToken::new(text, Duration::ZERO),
                 }
@@ -145,7 +146,7 @@ impl Tokens {
     }
 }
 
-/// A failure that may pass.
+/// A transient failure to get a token.
 pub(super) fn no_token(source: &str, error: impl std::fmt::Display) -> ConnectionError {
     ConnectionError::Io { message: format!("no OAuth token from {source}: {error}") }
 }

@@ -1,4 +1,4 @@
-//! OffsetCommit by somebody who is no member: sets the offsets of a group that has none.
+//! OffsetCommit from a non-member: sets the offsets of a group without members.
 
 use super::GroupOffsets;
 use crate::core::admin::{PartitionKey, by_topic, text};
@@ -10,15 +10,15 @@ use headwater_protocol::messages::offset_commit::{
 };
 use headwater_types::LeaderEpoch;
 
-/// The last version that speaks of topics by name.
+/// The last version that identifies topics by name.
 const VERSION_BY_NAME: i16 = 9;
 
-/// Sets offsets of a group without members. A group that does not exist begins to.
+/// Sets the offsets of a group without members. Creates the group if it does not exist.
 #[derive(Clone, Debug, Default)]
 pub struct AlterGroupOffsets {
     /// The group.
     pub group: String,
-    /// Where it shall go on, by partition.
+    /// The offsets to commit, by partition.
     pub offsets: GroupOffsets,
 }
 

@@ -8,7 +8,7 @@ use headwater_protocol::messages::delete_groups::{DeleteGroupsRequest, DeleteGro
 /// Deletes groups without members, with all their offsets.
 #[derive(Clone, Debug, Default)]
 pub struct DeleteGroups {
-    /// Which groups.
+    /// The groups to delete.
     pub groups: Vec<String>,
 }
 

@@ -1,4 +1,4 @@
-//! OffsetDelete: a group forgets where it was in some partitions.
+//! OffsetDelete: deletes a group's committed offsets for some partitions.
 
 use crate::core::admin::{PartitionKey, by_topic, text};
 use crate::core::operation::{Answers, Operation, answer};
@@ -14,7 +14,7 @@ use headwater_protocol::messages::offset_delete::{
 pub struct DeleteGroupOffsets {
     /// The group.
     pub group: String,
-    /// Which offsets.
+    /// The partitions whose offsets are deleted.
     pub partitions: Vec<PartitionKey>,
 }
 

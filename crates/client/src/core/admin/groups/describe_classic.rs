@@ -1,4 +1,4 @@
-//! DescribeGroups: groups whose members assign among themselves.
+//! DescribeGroups: classic groups, whose members compute the assignment.
 
 use super::{GroupDescription, GroupMember, GroupState, GroupType};
 use crate::core::admin::{PartitionKey, text};
@@ -15,13 +15,13 @@ use headwater_protocol::messages::describe_groups::{
 use headwater_protocol::wire::Reader;
 use headwater_types::ErrorCode;
 
-/// The protocol type of groups of consumers; the members of others write what they like.
+/// The protocol type of consumer groups. The member data of other types is opaque.
 const CONSUMER: &str = "consumer";
 
 /// Describes groups of the classic protocol.
 #[derive(Clone, Debug, Default)]
 pub struct DescribeClassicGroups {
-    /// Which groups.
+    /// The groups to describe.
     pub groups: Vec<String>,
 }
 
@@ -49,7 +49,7 @@ impl Operation for DescribeClassicGroups {
     ) -> Answers<Self> {
         let each = response.groups.into_iter().map(|group| {
             let id = group.group_id.to_string();
-            // Before version 6 a group that does not exist is a dead one.
+            // Before version 6, a group that does not exist is reported in the state Dead.
             let gone = group.error_code == 0
                 && GroupState::from_name(&group.group_state) == GroupState::Dead;
             let code = if gone { ErrorCode::GroupIdNotFound.code() } else { group.error_code };
@@ -95,14 +95,14 @@ fn described(member: DescribedGroupMember, consumer: bool) -> GroupMember {
     }
 }
 
-/// The topics of a subscription. Members write these bytes: what makes no sense is nothing.
+/// The topics of a subscription. Members write these bytes, so malformed ones yield an empty list.
 fn subscription(bytes: Bytes) -> Vec<String> {
     let subscription = versioned::<ConsumerProtocolSubscription>(bytes);
     let topics = subscription.map(|subscription| subscription.topics).unwrap_or_default();
     topics.iter().map(|topic| topic.to_string()).collect()
 }
 
-/// The partitions of an assignment, likewise.
+/// The partitions of an assignment. Malformed bytes yield an empty list.
 fn assignment(bytes: Bytes) -> Vec<PartitionKey> {
     let assignment = versioned::<ConsumerProtocolAssignment>(bytes);
     let topics = assignment.map(|assignment| assignment.assigned_partitions).unwrap_or_default();
@@ -115,8 +115,8 @@ fn assignment(bytes: Bytes) -> Vec<PartitionKey> {
     partitions
 }
 
-/// Reads what begins with its version; a newer one is read as the newest that is known, which it
-/// only adds to.
+/// Decodes a message that starts with its version. A newer version is decoded as the newest known one, because versions
+/// only add fields.
 fn versioned<M: Message>(bytes: Bytes) -> Option<M> {
     let version = i16::from_be_bytes(*bytes.first_chunk::<2>()?);
     let newest = *M::VERSIONS.end();

@@ -1,4 +1,4 @@
-//! ConsumerGroupDescribe: groups whose coordinator assigns (KIP-848).
+//! ConsumerGroupDescribe: groups whose coordinator computes the assignment (KIP-848).
 
 use super::{GroupDescription, GroupMember, GroupState, GroupType};
 use crate::core::admin::{PartitionKey, text};
@@ -11,7 +11,7 @@ use headwater_protocol::messages::consumer_group_describe::{
 /// Describes groups of KIP-848's protocol. Classic ones are answered with GROUP_ID_NOT_FOUND.
 #[derive(Clone, Debug, Default)]
 pub struct DescribeConsumerGroups {
-    /// Which groups.
+    /// The groups to describe.
     pub groups: Vec<String>,
 }
 

@@ -9,10 +9,10 @@ use headwater_protocol::messages::streams_group_describe::{
     Subtopology,
 };
 
-/// Describes streams groups in the protocol's own words. Other groups are answered with GROUP_ID_NOT_FOUND.
+/// Describes streams groups, and returns the protocol's own types. Other groups get GROUP_ID_NOT_FOUND.
 #[derive(Clone, Debug, Default)]
 pub struct DescribeStreamsGroups {
-    /// Which groups.
+    /// The groups to describe.
     pub groups: Vec<String>,
 }
 
@@ -48,8 +48,8 @@ impl Operation for DescribeStreamsGroups {
     }
 }
 
-/// A streams group as a group of consumers. A member has the partitions of its active tasks. If the sources of a subtopology
-/// differ in size, some of these do not exist.
+/// Presents a streams group as a consumer group. A member has the partitions of its active tasks. If a subtopology's
+/// source topics differ in partition count, some of these partitions do not exist.
 impl From<DescribedGroup> for GroupDescription {
     fn from(group: DescribedGroup) -> Self {
         let subtopologies =

@@ -1,4 +1,4 @@
-//! What a group is, whichever of Kafka's protocols its members speak.
+//! The description of a group, for all of Kafka's group protocols.
 
 use crate::core::admin::PartitionKey;
 use std::fmt;
@@ -6,20 +6,20 @@ use std::fmt;
 /// Which protocol a group follows.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupType {
-    /// JoinGroup and SyncGroup: members assign among themselves.
+    /// JoinGroup and SyncGroup: the members compute the assignment.
     Classic,
-    /// KIP-848: the coordinator assigns.
+    /// KIP-848: the coordinator computes the assignment.
     Consumer,
     /// KIP-932: members share partitions.
     Share,
     /// KIP-1071: Kafka Streams.
     Streams,
-    /// One this client does not know, or a broker before Kafka 3.8, which says nothing.
+    /// A type that this client does not know. The name is empty for brokers before Kafka 3.8, which report no type.
     Other(String),
 }
 
 impl GroupType {
-    /// The type behind Kafka's name, in any case.
+    /// Parses Kafka's name for a type, ignoring case.
     pub fn from_name(name: &str) -> Self {
         let known = [Self::Classic, Self::Consumer, Self::Share, Self::Streams];
         let same = |known: &Self| known.name().eq_ignore_ascii_case(name);
@@ -44,29 +44,29 @@ impl fmt::Display for GroupType {
     }
 }
 
-/// Where a group is in its life.
+/// The state of a group.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum GroupState {
     /// Without members; it may have offsets.
     Empty,
-    /// Members are awaited (classic).
+    /// The coordinator waits for members to join (classic).
     PreparingRebalance,
-    /// The leader's assignment is awaited (classic).
+    /// The coordinator waits for the leader's assignment (classic).
     CompletingRebalance,
     /// A new assignment is being computed.
     Assigning,
-    /// Members are on their way to their new assignments.
+    /// Members are converging on their target assignments.
     Reconciling,
-    /// Every member has what it should have.
+    /// Every member has its target assignment.
     Stable,
-    /// Gone.
+    /// The group no longer exists.
     Dead,
-    /// One this client does not know, or a broker that says nothing.
+    /// A state that this client does not know, or the broker reported none.
     Other(String),
 }
 
 impl GroupState {
-    /// The state behind Kafka's name, in any case.
+    /// Parses Kafka's name for a state, ignoring case.
     pub fn from_name(name: &str) -> Self {
         let known = [
             Self::Empty,
@@ -114,16 +114,15 @@ pub struct GroupDescription {
     pub group: String,
     /// Which protocol it follows.
     pub kind: GroupType,
-    /// What its members are to each other, e.g. `consumer` or `connect`; empty for a group that
-    /// only has offsets.
+    /// The protocol type, e.g. `consumer` or `connect`. Empty for a group that only has offsets.
     pub protocol_type: String,
-    /// Where it is in its life.
+    /// The group's state.
     pub state: GroupState,
-    /// How partitions are assigned, e.g. `range`; empty while nobody has chosen.
+    /// The assignor, e.g. `range`. Empty until one is chosen.
     pub assignor: String,
-    /// The epoch of its members and subscriptions, where the coordinator assigns.
+    /// The group epoch, which tracks members and subscriptions. `None` for classic groups.
     pub epoch: Option<i32>,
-    /// The epoch of the assignment that members are on their way to, likewise.
+    /// The epoch of the target assignment. `None` for classic groups.
     pub assignment_epoch: Option<i32>,
     /// Its members.
     pub members: Vec<GroupMember>,
@@ -134,23 +133,23 @@ pub struct GroupDescription {
 pub struct GroupMember {
     /// Its id.
     pub id: String,
-    /// The name that it keeps over restarts, if it has one (KIP-345).
+    /// Its `group.instance.id`, if it is a static member (KIP-345).
     pub instance_id: Option<String>,
-    /// What its client calls itself.
+    /// Its `client.id`.
     pub client_id: String,
-    /// Where it comes from, e.g. `/127.0.0.1`.
+    /// The client's host, e.g. `/127.0.0.1`.
     pub host: String,
-    /// Its rack, if it says one.
+    /// Its rack, if it reported one.
     pub rack: Option<String>,
-    /// The epoch it has reached, where the coordinator assigns.
+    /// The member epoch. `None` in classic groups.
     pub epoch: Option<i32>,
-    /// The topics that it wants, by name.
+    /// The names of its subscribed topics.
     pub topics: Vec<String>,
-    /// The topics that it wants, by regular expression.
+    /// The regular expression that it subscribed with, if any.
     pub topic_regex: Option<String>,
-    /// What it has, in order.
+    /// Its current assignment, sorted.
     pub assignment: Vec<PartitionKey>,
-    /// What it is to have, where the coordinator assigns.
+    /// Its target assignment, if the coordinator reports one.
     pub target: Option<Vec<PartitionKey>>,
 }
 

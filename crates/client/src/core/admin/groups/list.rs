@@ -23,11 +23,11 @@ pub struct ListGroups {
 pub struct GroupListing {
     /// Its id.
     pub group: String,
-    /// What its members are to each other, e.g. `consumer`; empty for a group with offsets only.
+    /// The protocol type, e.g. `consumer`. Empty for a group that only has offsets.
     pub protocol_type: String,
-    /// Its state; [`GroupState::Other`] without a name from brokers before Kafka 2.6.
+    /// Its state. Brokers before Kafka 2.6 yield [`GroupState::Other`] with an empty name.
     pub state: GroupState,
-    /// Its type; [`GroupType::Other`] without a name from brokers before Kafka 3.8.
+    /// Its type. Brokers before Kafka 3.8 yield [`GroupType::Other`] with an empty name.
     pub kind: GroupType,
 }
 

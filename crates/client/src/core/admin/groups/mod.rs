@@ -1,5 +1,5 @@
-//! Calls about groups of consumers: listing and describing them, their committed offsets, and
-//! taking members, offsets or whole groups away. Each group is asked of its coordinator.
+//! Admin calls for groups: listing and describing them, managing their committed offsets, and removing members, offsets
+//! or whole groups. A request about a group goes to its coordinator.
 
 /// Implements `keys`, `subject` and `destination` for an operation whose keys are its field `groups`.
 macro_rules! keyed_by_group {
@@ -57,8 +57,8 @@ fn subject(group: &str) -> Subject {
     Subject::Group(group.to_owned())
 }
 
-/// A coordinator that moved or still loads is asked again; what it says about a group, a topic or
-/// a member is an answer.
+/// Retries if the coordinator has moved or is not ready, or an offset commit is pending. Errors about a group, topic or
+/// member are final.
 fn advice(refusal: &Refusal) -> Advice {
     match refusal.error_code() {
         Some(

@@ -1,4 +1,4 @@
-//! OffsetFetch: what groups have committed.
+//! OffsetFetch: the committed offsets of groups.
 
 use crate::core::admin::{PartitionKey, text};
 use crate::core::operation::{Answers, Operation};
@@ -10,34 +10,34 @@ use headwater_protocol::messages::offset_fetch::{
 use headwater_types::LeaderEpoch;
 use std::collections::BTreeMap;
 
-/// The last version that speaks of topics by name.
+/// The last version that identifies topics by name.
 const VERSION_BY_NAME: i16 = 9;
 
-/// A place that a group has committed.
+/// An offset that a group has committed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CommittedOffset {
     /// The next offset to read, `>= 0`.
     pub offset: i64,
-    /// The epoch of the leader that the last record was read from, if the member told it.
+    /// The leader epoch of the last consumed record, if the member committed one.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// What the member noted beside it; often empty.
+    /// The metadata that the member committed with the offset. Often empty.
     pub metadata: String,
 }
 
 impl CommittedOffset {
-    /// An offset with nothing noted beside it.
+    /// An offset without a leader epoch or metadata.
     pub fn new(offset: i64) -> Self {
         Self { offset, leader_epoch: None, metadata: String::new() }
     }
 }
 
-/// What a group has committed, by partition.
+/// A group's committed offsets, by partition.
 pub type GroupOffsets = BTreeMap<PartitionKey, CommittedOffset>;
 
-/// Reads every offset that some groups have committed. A group that never did has none.
+/// Reads all committed offsets of some groups. A group that never committed has an empty result.
 #[derive(Clone, Debug, Default)]
 pub struct ListGroupOffsets {
-    /// Which groups.
+    /// The groups to query.
     pub groups: Vec<String>,
     /// Whether to wait for transactions that are about to commit offsets (KIP-447).
     pub require_stable: bool,
@@ -54,7 +54,7 @@ impl Operation for ListGroupOffsets {
         VERSION_BY_NAME
     }
 
-    /// Brokers before Kafka 3.0 take one group a request, and requests are pipelined anyway.
+    /// Brokers before Kafka 3.0 accept one group per request, and requests are pipelined anyway.
     fn keys_per_request_max(&self) -> usize {
         1
     }
@@ -67,7 +67,7 @@ impl Operation for ListGroupOffsets {
             return Err("reading all offsets of a group");
         }
         let mut request = OffsetFetchRequest {
-            // Older brokers know no transactions that would have to be waited for.
+            // Before version 7, a broker cannot wait for pending transactional offsets.
             require_stable: self.require_stable && version >= 7,
             ..Default::default()
         };
@@ -122,7 +122,7 @@ impl Operation for ListGroupOffsets {
     }
 }
 
-/// What an answer says of one group: all of its offsets, or the first error.
+/// One group's result in a response: all its offsets, or the first error.
 #[derive(Default)]
 struct Outcome {
     offsets: GroupOffsets,

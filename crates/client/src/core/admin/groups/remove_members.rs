@@ -1,4 +1,4 @@
-//! LeaveGroup on behalf of members: who is gone for good need not be waited for.
+//! LeaveGroup on behalf of members, so that the group need not wait for a member that is permanently gone.
 
 use crate::core::admin::text;
 use crate::core::operation::{Answers, Operation, answer};
@@ -8,23 +8,23 @@ use headwater_protocol::messages::leave_group::{
     LeaveGroupRequest, LeaveGroupResponse, MemberIdentity, MemberResponse,
 };
 
-/// How a member is named.
+/// Identifies a member to remove.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum MemberToRemove {
     /// A member by its id.
     Member(String),
-    /// Whoever has the name that a member keeps over restarts (KIP-345).
+    /// A static member by its `group.instance.id` (KIP-345).
     Instance(String),
 }
 
-/// Takes members out of a group; its partitions are assigned anew.
+/// Removes members from a group, which then reassigns its partitions.
 #[derive(Clone, Debug, Default)]
 pub struct RemoveGroupMembers {
     /// The group.
     pub group: String,
-    /// Which members.
+    /// The members to remove.
     pub members: Vec<MemberToRemove>,
-    /// Why, for the broker's log; at most 255 characters are of use.
+    /// The reason, for the broker's log. Only 255 characters are useful.
     pub reason: String,
 }
 
@@ -85,7 +85,7 @@ impl Operation for RemoveGroupMembers {
             return keys.iter().map(|key| (key.clone(), Err(refusal.clone()))).collect();
         }
         let named = |member: &MemberResponse| match &member.group_instance_id {
-            // A dynamic member is answered without an instance, and by some brokers with an empty one.
+            // For a dynamic member the response has a null instance id, or an empty one from some brokers.
             Some(instance) if !instance.is_empty() => {
                 MemberToRemove::Instance(instance.to_string())
             }

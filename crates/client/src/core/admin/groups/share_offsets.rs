@@ -26,11 +26,11 @@ use std::collections::BTreeMap;
 pub struct ShareOffset {
     /// The group is done with all records before this offset. `None` until it has begun to read.
     pub start: Option<i64>,
-    /// The offsets from there to the end that are not done. Apache Kafka tells it since 4.2.
+    /// The number of uncompleted offsets from the start offset to the log end. Apache Kafka reports it since 4.2.
     pub lag: Option<i64>,
     /// The epoch of the last leader that has served the group.
     pub leader_epoch: Option<LeaderEpoch>,
-    /// Only Headwater tells it, and only while the partition's leader answers.
+    /// Only Headwater reports this, and only while the partition's leader responds.
     #[doc(hidden)]
     pub progress: Option<ShareProgress>,
 }
@@ -110,11 +110,12 @@ fn position(
     }
     let known = |number: i64| (number >= 0).then_some(number);
     let progress = ShareProgress::find_in(&partition.unknown_tagged_fields);
-    // Like Kafka, Headwater sends no start for a log that is still empty. But a group that has fetched there begins at 0.
+    // Like Kafka, Headwater sends no start offset for a log that is still empty. But a group that has fetched from it
+    // starts at 0.
     let is_empty = progress.as_ref().is_some_and(|it| it.end_offset == 0);
     let implied = (is_empty && partition.leader_epoch >= 0).then_some(0);
     let start = known(partition.start_offset).or(implied);
-    // Without a state, Kafka sends the epoch 0.
+    // For a partition without share state, Kafka sends epoch 0.
     let has_epoch = start.is_some() && partition.leader_epoch >= 0;
     Ok(ShareOffset {
         start,
@@ -198,7 +199,7 @@ impl Operation for AlterShareOffsets {
     }
 }
 
-/// Deletes the state of a share group without members in whole topics.
+/// Deletes a share group's state for whole topics. The group must have no members.
 #[derive(Clone, Debug)]
 pub struct DeleteShareOffsets {
     group: String,

@@ -1,4 +1,4 @@
-//! Every call at every version that can say it, and what answers are taken for.
+//! Tests that every call encodes in every version that can express it, and how responses are interpreted.
 
 use super::*;
 use crate::core::admin::PartitionKey;
@@ -65,7 +65,7 @@ fn every_call_can_be_sent_in_every_version_that_can_express_it() {
     assert_eq!(sayable(&removal), [3, 4, 5]);
 }
 
-/// What members write: a version, then the message in it.
+/// Encodes member data: a version, followed by the message in that version.
 fn versioned<M: Message>(version: i16, message: &M) -> Bytes {
     let mut writer = Writer::new();
     message.encode(&mut writer, version).unwrap();
@@ -74,7 +74,7 @@ fn versioned<M: Message>(version: i16, message: &M) -> Bytes {
         let Segment::Memory(part) = segment else { panic!("no files here") };
         bytes.extend_from_slice(&part);
     }
-    // Behind the version stands the length of a frame, which this is none.
+    // Remove the frame's length prefix after the version, because this is not a frame.
     bytes.drain(2..6);
     bytes.into()
 }
