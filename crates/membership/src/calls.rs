@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Sends a member's request to the coordinator of its group.
 ///
 /// # Errors
-/// No answer came.
+/// No response arrived.
 pub async fn coordinate<B: Brokers>(
     brokers: &B,
     group: &str,
@@ -24,7 +24,7 @@ pub async fn coordinate<B: Brokers>(
     answer
 }
 
-/// Has the client look for the coordinator again if the error code of its answer says so, or if no answer came.
+/// Forgets the cached coordinator if the error code says that it moved or is unavailable, or if no response arrived.
 pub fn forget_if_moved<B: Brokers>(brokers: &B, group: &str, code: Option<i16>) {
     if matches!(
         code.map(ErrorCode::from_code),

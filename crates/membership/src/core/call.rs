@@ -45,18 +45,18 @@ pub enum Call {
 #[derive(Clone, Debug, PartialEq)]
 #[expect(clippy::exhaustive_enums, reason = "the classic protocol has four requests")]
 pub enum Answer {
-    /// To [`Call::Join`].
+    /// The response to [`Call::Join`].
     Join(JoinGroupResponse),
-    /// To [`Call::Sync`].
+    /// The response to [`Call::Sync`].
     Sync(SyncGroupResponse),
-    /// To [`Call::Heartbeat`].
+    /// The response to [`Call::Heartbeat`].
     Heartbeat(HeartbeatResponse),
-    /// To [`Call::Leave`].
+    /// The response to [`Call::Leave`].
     Leave(LeaveGroupResponse),
 }
 
 impl Answer {
-    /// The error code of the answer as a whole.
+    /// The response's top-level error code.
     pub fn code(&self) -> i16 {
         match self {
             Self::Join(response) => response.error_code,
@@ -76,7 +76,7 @@ impl Answer {
     }
 }
 
-/// The request of [`Call::Leave`] in the shape of a version.
+/// Builds the request for [`Call::Leave`] at the given API version.
 pub fn leave_request(group_id: Str, member_id: Str, version: i16) -> LeaveGroupRequest {
     if version < LEAVE_LIST_FROM {
         return LeaveGroupRequest { group_id, member_id, ..Default::default() };

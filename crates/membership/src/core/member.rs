@@ -15,7 +15,7 @@ use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupReques
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 
-/// The member waits so much longer than the rebalance timeout for an answer, in milliseconds.
+/// How long the member waits for a response beyond the rebalance timeout, in milliseconds.
 const JOIN_GRACE_MS: u64 = 5_000;
 
 /// The group and the timers of a [`Member`].
@@ -28,14 +28,14 @@ pub struct Settings {
     pub protocol_type: Str,
     /// `group.instance.id` of a static member.
     pub instance_id: Option<Str>,
-    /// The coordinator removes a member that has sent no heartbeat for so long.
+    /// The coordinator removes a member that has sent no heartbeat for this long.
     pub session_timeout_ms: i32,
     /// The coordinator removes a member that has not joined a rebalance within this time.
     pub rebalance_timeout_ms: i32,
     /// The time between two heartbeats.
     pub heartbeat_interval_ms: u64,
-    /// Whether the member repeats a JoinGroup or a SyncGroup after a session timeout. Otherwise it waits for a whole
-    /// rebalance. A coordinator without power never answers, and a repeated request does no harm.
+    /// Whether the member retries an unanswered JoinGroup or SyncGroup after the session timeout instead of the
+    /// rebalance timeout. A coordinator that has lost power never responds, and a retry does no harm.
     pub repeats_early: bool,
 }
 
@@ -82,13 +82,13 @@ impl Candidate {
     }
 }
 
-/// News for the caller of a [`Member`].
+/// An event for the caller of a [`Member`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Change {
     /// The group rebalances. Finish the work, and call [`Member::join`]. Heartbeats go on meanwhile.
     Rebalancing,
-    /// Others may have the work already. Drop it, and call [`Member::join`].
+    /// The assignment may already belong to other members. Abandon the work, and call [`Member::join`].
     Lost,
     /// This member leads. Call [`Member::assign`].
     #[non_exhaustive]
@@ -123,15 +123,15 @@ pub struct Member {
     protocols: Vec<JoinGroupRequestProtocol>,
     /// Empty until the coordinator has given one.
     id: Str,
-    /// -1 while this is no member.
+    /// -1 while the member is not in a generation.
     generation: i32,
     protocol: Str,
     leader: Str,
-    /// The member sends no JoinGroup before that time.
+    /// The earliest time for the next JoinGroup.
     resume_ms: u64,
     /// The time of the next heartbeat.
     beat_ms: u64,
-    /// The coordinator has renewed the session at that time or later.
+    /// A lower bound on the time at which the coordinator last renewed the session.
     renewed_ms: u64,
     /// The time of the first JoinGroup of this rebalance.
     joining_since_ms: Option<u64>,
@@ -228,10 +228,11 @@ impl Member {
         })
     }
 
-    /// Takes the outcome of the last request.
+    /// Handles the outcome of the last request.
     ///
     /// # Errors
-    /// The coordinator has refused the member, or the call cannot work. If the caller goes on, the member retries.
+    /// The coordinator rejected the member, or the call failed with a fatal error. If the caller continues, the member
+    /// retries.
     pub fn answered(
         &mut self,
         now_ms: u64,
@@ -286,7 +287,7 @@ impl Member {
         }
     }
 
-    /// Begins a rebalance on the caller's wish. It has no effect unless the member is stable.
+    /// Starts a rebalance at the caller's request. It has no effect unless the member is stable.
     pub fn rebalance(&mut self) -> Option<Change> {
         (self.phase == Phase::Stable).then(|| {
             self.phase = Phase::Rebalancing;
@@ -294,8 +295,8 @@ impl Member {
         })
     }
 
-    /// The coordinator may end the session from that time on, unless it answers a heartbeat. The caller should then call
-    /// [`Member::lose`]. It is `u64::MAX` while the member sends no heartbeats.
+    /// The earliest time at which the session may expire, unless a heartbeat succeeds first. The caller should then
+    /// call [`Member::lose`]. It is `u64::MAX` while the member sends no heartbeats.
     pub fn expires_ms(&self) -> u64 {
         match self.is_assigned() {
             true => self.session_ends_ms(),
@@ -309,7 +310,7 @@ impl Member {
         Change::Lost
     }
 
-    /// The last request of a member that leaves. A static member has none, because the group expects it back.
+    /// The LeaveGroup request for this member. A static member sends none, because the group expects it back.
     pub fn farewell(&self) -> Option<Call> {
         let (group, member_id) = (self.settings.group_id.clone(), self.id.clone());
         (!member_id.is_empty() && self.settings.instance_id.is_none())
@@ -334,7 +335,7 @@ impl Member {
         matches!(self.phase, Phase::Syncing(_))
     }
 
-    /// The member sends no JoinGroup before that time.
+    /// The earliest time for the next JoinGroup.
     pub fn resume_ms(&self) -> u64 {
         self.resume_ms
     }
@@ -394,7 +395,8 @@ impl Member {
         Ok(Some(Change::Lead { members: members.collect(), skip_assignment }))
     }
 
-    /// The heartbeat was not sent before it was due, so the coordinator has renewed the session after that time.
+    /// Counts the session from the heartbeat's due time. That is a safe lower bound, because the heartbeat was not sent
+    /// earlier.
     fn renew(&mut self, now_ms: u64) {
         self.renewed_ms = self.renewed_ms.max(self.beat_ms);
         self.beat_ms = now_ms.saturating_add(self.settings.heartbeat_interval_ms);
@@ -402,8 +404,8 @@ impl Member {
 
     fn retry(&mut self, now_ms: u64) -> Option<Change> {
         self.back_off(now_ms);
-        // No rebalance takes so long, so others have the work by now. In Apache Kafka a group of the newer protocol does
-        // not say so: it takes a removed member back under its old id.
+        // After the longest possible rebalance, other members have the assignment. In Apache Kafka a KIP-848 group does
+        // not report this: it readmits a removed member under its old id.
         let waited_ms = now_ms.saturating_sub(self.joining_since_ms?);
         (waited_ms >= self.settings.rebalance_ms_max()).then(|| {
             self.phase = Phase::Outside;

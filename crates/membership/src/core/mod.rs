@@ -1,7 +1,7 @@
 //! A member of a classic group without I/O: answers and the time go in, requests and changes come out.
 //!
-//! Start with [`Member`]. The caller waits until `due_ms`, sends `request` through [`calls`](crate::calls), and gives the
-//! outcome to `answered`. One request is under way at a time.
+//! Start with [`Member`]. The caller waits until `due_ms`, sends `request` through [`calls`](crate::calls), and gives
+//! the outcome to `answered`. Only one request is in flight at a time.
 
 mod call;
 mod member;

@@ -1,4 +1,4 @@
-//! Scripts of answers for one member.
+//! Tests one member against scripted responses.
 
 use super::*;
 use bytes::Bytes;

@@ -12,8 +12,8 @@ use tokio::sync::{mpsc, watch};
 
 /// The part of a group's protocol that belongs to the application. Its methods run between heartbeats, so they must not block.
 pub trait Assignor: Send + 'static {
-    /// The names of this member's protocols with its metadata for each, the preferred one first. The member asks before
-    /// each rebalance.
+    /// The names of this member's protocols with its metadata for each, the preferred one first. The member calls this
+    /// before each rebalance.
     fn protocols(&mut self) -> Vec<(String, Bytes)>;
 
     /// Runs on the leader only, whose member id is `leader`. It returns an assignment for each member id. A member that is
@@ -26,7 +26,7 @@ pub trait Assignor: Send + 'static {
     ) -> Vec<(String, Bytes)>;
 }
 
-/// A change of the member's work.
+/// A change to the member's assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Event {
@@ -47,8 +47,9 @@ pub enum Event {
     /// The group rebalances. The member joins again at the next call of [`Membership::next`], so the caller can finish its
     /// work first. It has the rebalance timeout for that.
     Revoked,
-    /// Others may have the work already: the coordinator has removed the member, or has answered no heartbeat for a session
-    /// timeout, also during a rebalance. The member joins again at the next call of [`Membership::next`].
+    /// The assignment may already belong to other members: the coordinator has removed this member, or has answered no
+    /// heartbeat for a session timeout. This can also happen during a rebalance. The member rejoins at the next call of
+    /// [`Membership::next`].
     Lost,
 }
 
@@ -59,7 +60,7 @@ pub enum Error {
     /// The coordinator has refused the member, or TLS or the login has failed.
     #[error("{0}{cure}", cure = .0.remedy().map(|cure| format!("; {cure}")).unwrap_or_default())]
     Refused(AdminError),
-    /// The options cannot work.
+    /// The options are invalid.
     #[error("{0}")]
     Options(&'static str),
     /// The member has left, or its task has ended.
@@ -80,7 +81,7 @@ impl Error {
 /// The caller's messages to the task.
 #[derive(Clone, Copy, Debug, Default)]
 struct Wishes {
-    /// The caller has finished with so many events and errors.
+    /// The number of events and errors that the caller has finished handling.
     handled: u64,
     /// The count of calls of [`Membership::rejoin`].
     rejoins: u64,
@@ -108,8 +109,8 @@ impl Membership {
         Self { events, received: 0, wishes }
     }
 
-    /// Says that the caller has finished with the last event, and waits for the next one. The member retries without a limit
-    /// while the coordinator is away.
+    /// Signals that the caller has finished with the last event, and waits for the next one. The member retries
+    /// indefinitely while the coordinator is unavailable.
     ///
     /// Cancel-safe: no event is lost.
     ///

@@ -14,7 +14,7 @@ impl GroupOptions {
         Self(Settings::new(group_id.as_ref(), protocol_type.as_ref()))
     }
 
-    /// The coordinator removes a member that has sent no heartbeat for so long. The default is 10 seconds.
+    /// The coordinator removes a member that has sent no heartbeat for this long. The default is 10 seconds.
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.0.session_timeout_ms = ms(timeout);
         self

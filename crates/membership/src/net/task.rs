@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep_until, timeout};
 
-/// A member that leaves waits so long for the coordinator. Its request then goes on in the background.
+/// How long a leaving member waits for the coordinator. After that, its request continues in the background.
 const LEAVE_TIME_MAX: Duration = Duration::from_secs(5);
 
 type Events = mpsc::UnboundedSender<Result<Event, Error>>;
@@ -45,7 +45,7 @@ pub(super) async fn run(
         () = task.stay(others) => {}
     }
     if let Some(call) = task.member.leave() {
-        // A JoinGroup may still hold the old connection up.
+        // Use a new connection, because a pending JoinGroup may still block the old one.
         let (client, group) = (client.with_own_connections(), task.group.clone());
         let leaving = tokio::spawn(async move { coordinate(&client, &group, call).await });
         if !matches!(timeout(LEAVE_TIME_MAX, leaving).await, Ok(Ok(Ok(_)))) {
@@ -60,9 +60,9 @@ struct Task {
     client: Client,
     assignor: Box<dyn Assignor>,
     events: Events,
-    /// The count of events and errors for the caller.
+    /// The number of events and errors sent to the caller.
     sent: u64,
-    /// The caller's count of wishes to join again, as of the last join.
+    /// The number of the caller's `rejoin` calls, as of the last join.
     rejoins: u64,
     must_join: bool,
     /// Whether the caller got an assignment since the last [`Event::Lost`].
@@ -189,7 +189,8 @@ impl Task {
     }
 }
 
-/// Sends heartbeats while a JoinGroup or a SyncGroup holds the member's connection up. It returns when the session ends.
+/// Sends heartbeats on a second connection while a JoinGroup or SyncGroup blocks the first. Returns when the session
+/// expires.
 async fn keep_session(member: &mut Member, client: &Client, group: &str) {
     let client = client.with_own_connections();
     loop {

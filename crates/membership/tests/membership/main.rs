@@ -37,7 +37,7 @@ fn broker() -> TestBroker {
     ])
 }
 
-/// The session is longer than a test's patience, so no test passes because a session has ended.
+/// The session timeout exceeds the test timeout, so no test can pass just because a session expired.
 fn options() -> GroupOptions {
     GroupOptions::new("g", "roll")
         .session_timeout(PATIENCE * 2)
@@ -46,7 +46,7 @@ fn options() -> GroupOptions {
 }
 
 fn join_with(broker: &TestBroker, options: GroupOptions, roll: Roll) -> Membership {
-    // A member tries only once to leave.
+    // Use long timeouts, because a member sends LeaveGroup only once.
     let config = ClientConfig {
         connect_timeout: PATIENCE,
         connect_timeout_max: PATIENCE,
@@ -123,7 +123,7 @@ async fn a_member_is_lost_while_its_coordinator_hangs_and_returns_afterwards() {
 async fn a_member_that_is_cut_off_in_a_join_is_lost_after_a_session() {
     let broker = broker();
     let mut a = join(&broker, options().session_timeout(Duration::from_secs(2)), "a");
-    // A busy machine can end so short a session by itself.
+    // On a busy machine, such a short session can expire unprompted.
     while next(&mut a).await != Ok(Event::Revoked) {
         a.rejoin();
     }

@@ -9,7 +9,7 @@ use headwater_protocol::messages::heartbeat::HeartbeatRequest;
 use headwater_types::ErrorCode;
 
 impl Member {
-    /// The coordinator may end the session from that time on, in any phase.
+    /// The earliest time at which the coordinator may expire the session, in any phase.
     pub fn session_ends_ms(&self) -> u64 {
         self.renewed_ms.saturating_add(self.settings.session_ms())
     }
@@ -26,7 +26,7 @@ impl Member {
         (self.beat_ms, Call::Heartbeat(request))
     }
 
-    /// Takes the outcome of a [`Member::heartbeat`] that was sent beside a JoinGroup or a SyncGroup.
+    /// Handles the outcome of a [`Member::heartbeat`] that was sent while a JoinGroup or SyncGroup was in flight.
     pub fn answered_beside(&mut self, now_ms: u64, outcome: Result<Answer, CallError>) {
         match outcome.ok().and_then(|answer| ErrorCode::from_code(answer.code())) {
             Some(ErrorCode::None | ErrorCode::RebalanceInProgress) => self.renew(now_ms),
