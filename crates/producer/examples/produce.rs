@@ -1,4 +1,4 @@
-//! Sends a thousand orders and says where the last one came to lie.
+//! Sends a thousand orders and prints the partition and offset of the last one.
 //!
 //! ```text
 //! cargo run -p headwater-producer --example produce -- localhost:9092

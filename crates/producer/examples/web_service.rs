@@ -1,5 +1,5 @@
-//! A web service that publishes what it is sent: `POST /TOPIC` answers once the brokers have the
-//! body. One producer serves all connections, and records of many requests share batches.
+//! A web service that publishes request bodies: `POST /TOPIC` responds once the brokers have acknowledged the body. One
+//! producer serves all connections, so records from many requests share batches.
 //!
 //! ```text
 //! cargo run -p headwater-producer --example web_service -- localhost:9092 127.0.0.1:8080
@@ -7,7 +7,7 @@
 //! curl http://127.0.0.1:8080/metrics                 # for Prometheus
 //! ```
 //!
-//! HTTP is spelled out here to keep to one dependency; take a framework for more.
+//! HTTP is parsed by hand to avoid another dependency; use a framework for anything larger.
 
 #![allow(clippy::print_stdout, reason = "a program for a terminal")]
 
@@ -33,7 +33,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
 pub(crate) async fn serve(bootstrap: &str, listener: TcpListener) -> Result<(), Box<dyn Error>> {
     let producer = Producer::new(ProducerConfig {
         linger: Duration::from_millis(2),
-        // Somebody waits for the answer.
+        // Keep the timeouts short, because an HTTP client is waiting.
         delivery_timeout: Duration::from_secs(10),
         request_timeout: Duration::from_secs(5),
         block_max: Duration::from_secs(5),
@@ -43,7 +43,7 @@ pub(crate) async fn serve(bootstrap: &str, listener: TcpListener) -> Result<(), 
         let (stream, _) = listener.accept().await?;
         let producer = producer.clone();
         tokio::spawn(async move {
-            // A client that goes away costs nobody else anything.
+            // Ignore the error: a client that disconnects does not affect the others.
             let _ = answer(stream, &producer).await;
         });
     }

@@ -32,9 +32,10 @@
 //! `send` takes one short lock. Its `Delivery` holds the outcome that the whole batch shares, and the record's
 //! index in the batch. A partition keeps each batch until it is answered.
 //!
-//! The core decides at once, on the thread that changes something: a `send` fills a batch, an answer makes room for
-//! a request, or a linger timer fires. Each request goes to its broker's task. That task compresses, numbers and
-//! checksums outside the lock, and keeps the order. It shares the bytes with the socket.
+//! The core runs immediately on the thread that causes an event: a `send` fills a batch, a response frees an in-flight
+//! slot, or a linger timer fires. Each request goes to its broker's task. That task compresses the batches and writes
+//! their sequence numbers and checksums, in order and outside the lock. It passes the bytes to the socket without
+//! copying.
 
 pub mod calls;
 pub mod core;

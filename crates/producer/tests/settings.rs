@@ -1,4 +1,4 @@
-//! Settings by the names of Java's client, as far as somebody is told of them.
+//! Tests of the Java client's setting names and the warnings that they cause.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -22,7 +22,7 @@ impl Write for Log {
     }
 }
 
-/// What errors and places are made of can be named without another crate.
+/// The types inside errors and record positions can be named without another crate.
 #[test]
 fn a_program_needs_this_crate_alone() {
     fn is_gone(error: &ProduceError) -> bool {
@@ -71,7 +71,7 @@ fn a_setting_without_effect_is_named_in_the_log() {
             let line = told(name, value);
             assert!(line.contains("WARN") && line.contains(name), "{line}");
         }
-        // It has one, is so in any case, or has no subject here.
+        // No warning for a setting that takes effect, matches the fixed behaviour, or does not apply here.
         for (name, value) in [
             ("connections.max.idle.ms", "1000"),
             ("metadata.recovery.strategy", "rebootstrap"),

@@ -1,5 +1,5 @@
-//! Spans of records on their way. Alone in its program: whether anybody listens to a span is
-//! remembered for all threads.
+//! Tracing spans of sent records. This test has its own binary, because `tracing` caches across all threads whether a
+//! span is enabled.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 

@@ -1,7 +1,7 @@
-//! The requests of a transactional producer to its coordinator and to those of groups, one at a time.
+//! Sends a transactional producer's requests to its transaction coordinator and to group coordinators, one at a time.
 //!
-//! In the first protocol a request that comes late can reach the next transaction (KAFKA-17754). So the producer takes a
-//! new epoch after each abort, and after each request that has got no answer.
+//! In transaction protocol V1, a delayed request can end up in the next transaction (KAFKA-17754). So the producer
+//! bumps its epoch after each abort, and after each request that got no response.
 
 use crate::core::{Identity, ProduceError, TransactionProtocol, TransactionalConfig};
 use headwater_client::calls::{Brokers, Link, connection_to, doubt_after, run};
@@ -33,7 +33,7 @@ const INIT_VERSIONS: RangeInclusive<i16> = 3..=i16::MAX;
 /// The versions of AddPartitionsToTxn for clients.
 const ADD_VERSIONS: RangeInclusive<i16> = 0..=3;
 
-/// The first version of EndTxn and of TxnOffsetCommit in the second protocol.
+/// The first version of EndTxn and TxnOffsetCommit that uses transaction protocol V2.
 const SECOND_PROTOCOL_FROM: i16 = 5;
 
 const ANY_VERSION: RangeInclusive<i16> = 0..=i16::MAX;
@@ -41,10 +41,10 @@ const ANY_VERSION: RangeInclusive<i16> = 0..=i16::MAX;
 /// Pause before the first retries while the coordinator writes markers, in ms.
 const MARKERS_PAUSE_MS: u64 = 20;
 
-/// So many retries have that short pause.
+/// The number of retries that use `MARKERS_PAUSE_MS`.
 const QUICK_RETRIES_MAX: u32 = 5;
 
-/// The way of one producer to its transaction coordinator.
+/// One producer's client for its transaction coordinator.
 #[derive(Debug)]
 pub struct Coordinator<B> {
     brokers: B,
@@ -52,11 +52,11 @@ pub struct Coordinator<B> {
     timeout_ms: i32,
     /// How long a request may take with its retries.
     patience_ms: u64,
-    /// How long the known `transaction.version` counts.
+    /// How long the cached `transaction.version` stays valid.
     version_age_max_ms: u64,
-    /// When `transaction.version` is asked for again.
+    /// The time of the next refresh of `transaction.version`.
     version_due_ms: u64,
-    /// `None` while it has to be looked for.
+    /// The coordinator's broker, or `None` if it must be looked up.
     broker: Option<BrokerId>,
     identity: Identity,
     protocol: TransactionProtocol,
@@ -68,7 +68,7 @@ pub struct Coordinator<B> {
 }
 
 impl<B: Brokers> Coordinator<B> {
-    /// Takes a transactional id over. The coordinator fences the producer before, and ends its transaction.
+    /// Takes over a transactional id. The coordinator fences the previous producer and ends its transaction.
     ///
     /// # Errors
     /// The coordinator has refused, or has not answered within `max.block.ms`.
@@ -99,7 +99,7 @@ impl<B: Brokers> Coordinator<B> {
     /// After a timeout the caller may repeat the call. Otherwise the producer cannot go on.
     pub async fn prepare(&mut self) -> Result<(Identity, TransactionProtocol), AdminError> {
         if self.brokers.now_ms() >= self.version_due_ms {
-            // A producer that has started keeps its protocol, and asks again before its next transaction.
+            // If the refresh fails, a running producer keeps its protocol and retries before its next transaction.
             let has_started = self.identity.id != ProducerId::NONE;
             self.choose_protocol().await.or_else(|error| has_started.then_some(()).ok_or(error))?;
         }
@@ -144,7 +144,7 @@ impl<B: Brokers> Coordinator<B> {
         Ok(())
     }
 
-    /// Adds partitions to the transaction, in the first protocol.
+    /// Adds partitions to the transaction. Only transaction protocol V1 needs this.
     ///
     /// # Errors
     /// The transaction has to be aborted.
@@ -251,14 +251,14 @@ impl<B: Brokers> Coordinator<B> {
         outcome
     }
 
-    /// Aborts the transaction. None of its batches may be under way.
+    /// Aborts the transaction. None of its batches may be in flight.
     ///
     /// # Errors
     /// After a timeout the caller may repeat the call. Otherwise the producer cannot go on.
     pub async fn abort(&mut self) -> Result<(), AdminError> {
         self.needs_new_epoch |= self.protocol == TransactionProtocol::First;
         match self.end(false).await {
-            // In the first protocol the coordinator says so if no partition was added.
+            // In transaction protocol V1, the coordinator returns this error if no partition was added.
             Err(error) if error.error_code() == Some(ErrorCode::InvalidTxnState) => {
                 self.needs_new_epoch = true;
                 Ok(())
@@ -293,7 +293,8 @@ impl<B: Brokers> Coordinator<B> {
         }
     }
 
-    /// Sends a request to the coordinator of a group or, without one, of the transaction. Retries as long as that can help.
+    /// Sends a request to the coordinator of `group`, or to the transaction coordinator if `group` is `None`. Retries
+    /// retriable errors until the timeout.
     async fn call<R: Request + Sync>(
         &mut self,
         group: Option<&str>,
@@ -396,7 +397,8 @@ fn by_topic<'a, T>(
     topics.into_iter()
 }
 
-/// The code that counts for a request about `asked` partitions. A final error counts before a retriable one.
+/// The most severe error code in the response to a request for `asked` partitions. A fatal error outranks a retriable
+/// one.
 fn worst(codes: impl Iterator<Item = i16>, asked: usize) -> i16 {
     let codes: Vec<_> = codes.collect();
     let weight = |code: &i16| match ErrorCode::from_code(*code) {

@@ -1,5 +1,5 @@
-//! The way from an [`Action`](crate::core::Action) to its outcome, for whatever opens connections:
-//! tokio's shell and the simulation both send what the core asks for through here.
+//! Performs the network calls for an [`Action`](crate::core::Action), over any kind of connection. Both the tokio shell
+//! and the simulation send the core's requests through here.
 
 mod coordinator;
 
@@ -15,23 +15,23 @@ use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_types::{ErrorCode, ProducerEpoch, ProducerId};
 use std::time::Duration;
 
-/// A request that was handed over, and how its end is learnt.
+/// A Produce request that has been sent and awaits its outcome.
 pub struct Sent<L: Link> {
     connection: L,
     end: End<L>,
-    /// Makes the client avoid a broker when it asks who leads now.
+    /// Makes the client avoid a broker when it next refreshes metadata.
     doubt: Box<dyn Fn(&Broker) + Send + Sync>,
 }
 
 enum End<L: Link> {
     /// The broker answers.
     Answered(L::Pending<ProduceRequest>),
-    /// It does not (acks=0); but it answers what was sent behind it, if that went, and has read it by
-    /// then.
+    /// With acks=0 there is no response. Holds the ApiVersions request sent after it, if any, whose response shows that
+    /// the broker has read the Produce.
     Unanswered(Option<L::Pending<ApiVersionsRequest>>),
 }
 
-/// Hands a dispatch over to its broker. Those of one broker must go one after the other.
+/// Sends a dispatch to its broker. Calls for the same broker must run one after the other.
 ///
 /// # Errors
 /// When there is no connection, or it does not take the request; nothing was sent then.
@@ -57,7 +57,7 @@ pub async fn send<B: Brokers>(
 }
 
 impl<L: Link> Sent<L> {
-    /// Waits for what comes of it.
+    /// Waits for the request's outcome.
     pub async fn answer(self) -> Answer {
         let answer = match self.end {
             End::Answered(pending) => pending.await.map(|response| {
@@ -66,7 +66,7 @@ impl<L: Link> Sent<L> {
                 }
                 Answer::Response(self.connection.broker().clone(), response)
             }),
-            // What was handed over is gone, whatever comes: another try might write it twice.
+            // Never retry an acks=0 request once it is sent, because a retry might write it twice.
             End::Unanswered(Some(pending)) => {
                 Ok(Answer::Unanswered { hung_up: pending.await.is_err() })
             }
@@ -80,7 +80,8 @@ impl<L: Link> Sent<L> {
     }
 }
 
-/// A leader that is cut off from its followers lets each write time out, and still names itself.
+/// Whether the write timed out. A leader that is cut off from its followers times out every write, but still reports
+/// itself as the leader.
 fn has_timed_out(answer: &Answer) -> bool {
     match answer {
         Answer::Response(_, response) => (response.responses.iter())
@@ -93,11 +94,11 @@ fn has_timed_out(answer: &Answer) -> bool {
     }
 }
 
-/// Asks any broker for the id that makes a producer idempotent. After a failure the next call asks
-/// another broker, because a broker that is cut off from the controllers gets no ids.
+/// Requests a producer id for idempotence from any broker. After a failure the next call tries another broker, because
+/// a broker that is cut off from the controllers cannot allocate ids.
 ///
 /// # Errors
-/// Why there is none.
+/// The request failed, or the broker rejected it.
 pub async fn identify<B: Brokers>(brokers: &B) -> Result<Identity, ProduceError> {
     let connection = connection(brokers, Route::AnyBroker).await;
     let connection = connection.map_err(|cause| ProduceError::NoProducerId { cause })?;

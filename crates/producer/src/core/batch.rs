@@ -1,5 +1,4 @@
-//! A batch on its way: collecting records, closed, under way to a broker, or waiting to be sent
-//! again.
+//! A pending batch: collecting records, closed, in flight, or waiting for a retry.
 
 use super::error::ProduceError;
 use super::partition::Rules;
@@ -10,20 +9,20 @@ use headwater_protocol::records::{
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Finds a batch again: the number that it was opened with, and its first record's, which tells
-/// the parts of a batch apart that was too large as a whole.
+/// Identifies a batch by its serial number and the index of its first record. The index distinguishes the parts of a
+/// batch that was split.
 pub(super) type BatchKey = (u64, u32);
 
 /// The records of a batch.
 #[derive(Debug)]
 pub(super) enum Content {
-    /// Being collected, or waiting for its first sending.
+    /// Still collecting records, or waiting to be sent for the first time.
     Records(BatchBuilder),
-    /// As it was sent, and will be sent again.
+    /// Encoded for an earlier attempt, and kept for the retry.
     Sealed(ValidBatch),
     /// It could not be built.
     Broken(BatchError),
-    /// With a request under way.
+    /// Moved into a request that is in flight.
     Away,
 }
 
@@ -31,27 +30,27 @@ pub(super) enum Content {
 #[derive(Debug)]
 pub(super) struct Batch<T> {
     pub key: BatchKey,
-    /// Whom the outcome is told; `None` once it was told before the answer came.
+    /// The token that receives the outcome. `None` if the outcome was reported before the response arrived.
     pub token: Option<T>,
-    /// Records; `> 0` but for the moment of opening.
+    /// The number of records. It is 0 only right after the batch is opened.
     pub records: u32,
-    /// When its first record came.
+    /// The time at which its first record was added.
     pub opened_ms: u64,
-    /// Bytes of the producer's memory that it counts for.
+    /// The bytes that it counts against `buffer.memory`.
     pub charged_bytes: usize,
     pub content: Content,
     /// Whether it takes no more records.
     pub closed: bool,
     pub stamp: Option<ProducerStamp>,
-    /// How often it was handed out to be sent.
+    /// The number of times it was dispatched.
     pub attempts: u32,
-    /// How often it was sent in vain; at most `retries`.
+    /// The number of failed sends; at most `retries`.
     pub failures: u32,
-    /// What went wrong last.
+    /// The most recent error.
     pub last: Option<Arc<ProduceError>>,
     /// Whether an attempt has ended without telling if the broker wrote the batch.
     pub is_in_doubt: bool,
-    /// The records that name their partition, numbered as in [`Batch::range`].
+    /// The records with an explicit partition, indexed as in [`Batch::range`].
     pub pinned: Vec<Range<u32>>,
 }
 
@@ -86,7 +85,7 @@ impl<T> Batch<T> {
         }
     }
 
-    /// Adds a record and says how many bytes it takes.
+    /// Appends a record and returns its encoded size.
     pub fn push(&mut self, record: NewRecord<'_>) -> Result<usize, BatchError> {
         let Content::Records(builder) = &mut self.content else { return Ok(0) };
         let before = builder.size_bytes();
@@ -97,7 +96,7 @@ impl<T> Batch<T> {
         Ok(bytes)
     }
 
-    /// Notes that the newest record, which has this number, names its partition.
+    /// Marks the newest record, at index `number`, as having an explicit partition.
     pub fn pin(&mut self, number: u32) {
         match self.pinned.last_mut() {
             Some(run) if run.end == number => run.end += 1,
@@ -105,7 +104,7 @@ impl<T> Batch<T> {
         }
     }
 
-    /// Bytes that it takes in a request, at most.
+    /// An upper bound on its size in a request.
     pub fn size_bytes(&self) -> usize {
         match &self.content {
             Content::Records(builder) => builder.size_bytes(),
@@ -118,19 +117,19 @@ impl<T> Batch<T> {
         matches!(self.content, Content::Away)
     }
 
-    /// From when on it may go, as far as it is concerned itself.
+    /// The time at which the batch stops lingering. Other conditions may still delay sending it.
     pub fn due_ms(&self, rules: &Rules) -> u64 {
         let waits = !self.closed && self.key.0 >= rules.hurried;
         if waits { self.opened_ms.saturating_add(rules.linger_ms) } else { 0 }
     }
 
-    /// Its records, in the count of everything that went to its token.
+    /// The indexes of its records among all records of its token.
     pub fn range(&self) -> Range<u32> {
         self.key.1..self.key.1.saturating_add(self.records)
     }
 
-    /// Makes two batches of one that a broker finds too large. `None` where there is only one
-    /// record, or the records cannot be read.
+    /// Splits a batch that the broker rejected as too large in two. Returns `None` if it has only one record, or its
+    /// records cannot be read.
     pub fn split(&self, sealed: &ValidBatch, rules: &Rules, limit_bytes: usize) -> Option<[Self; 2]>
     where
         T: Clone,
@@ -159,12 +158,12 @@ impl<T> Batch<T> {
             }
             part.closed = true;
             part.pinned.clone_from(&self.pinned);
-            // What was never written keeps its place in the count, and so do all that follow.
+            // The batch was never written, so its records keep their sequence numbers, and so do all later batches.
             part.stamp = self.stamp.map(|stamp| ProducerStamp {
                 base_sequence: advance(stamp.base_sequence, from),
                 ..stamp
             });
-            // Sent before: it must not be overtaken.
+            // Treat the part as a retry, so that later batches cannot overtake it.
             part.attempts = self.attempts;
             Some(part)
         };
@@ -172,7 +171,7 @@ impl<T> Batch<T> {
     }
 }
 
-/// The number `count` records later: it begins again at 0 behind the largest.
+/// Advances a sequence number by `count`, wrapping to 0 after `i32::MAX`.
 pub(super) fn advance(sequence: i32, count: u32) -> i32 {
     let sum = i64::from(sequence) + i64::from(count);
     i32::try_from(sum % (i64::from(i32::MAX) + 1)).unwrap_or(0)

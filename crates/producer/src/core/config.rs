@@ -1,4 +1,4 @@
-//! How a producer is set up.
+//! The producer's configuration.
 
 use super::limits::IDEMPOTENT_IN_FLIGHT_MAX;
 use headwater_client::core::limits::IDLE_MS_MAX;
@@ -10,7 +10,7 @@ use std::time::Duration;
 /// When a broker acknowledges a batch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Acks {
-    /// Never: records are gone when the broker does not take them, and have no offset.
+    /// Never. Records get no offset, and are lost if the broker does not accept them.
     None,
     /// When the leader has written it.
     Leader,
@@ -20,7 +20,7 @@ pub enum Acks {
 }
 
 impl Acks {
-    /// As the protocol has it.
+    /// The value of `acks` on the wire.
     pub const fn code(self) -> i16 {
         match self {
             Self::None => 0,
@@ -30,8 +30,8 @@ impl Acks {
     }
 }
 
-/// How a producer is set up. Names of the settings in Kafka's Java client stand with the fields;
-/// [`ProducerConfig::from_properties`] takes them by those names.
+/// The producer's configuration. Each field's documentation gives the setting's name in Kafka's Java client;
+/// [`ProducerConfig::from_properties`] accepts those names.
 ///
 /// ```
 /// use headwater_producer::{Codec, ProducerConfig};
@@ -50,7 +50,7 @@ impl Acks {
 /// ```
 #[derive(Clone, Debug)]
 pub struct ProducerConfig {
-    /// `bootstrap.servers`: where to find the first broker, as `HOST:PORT`, several with commas.
+    /// `bootstrap.servers`: a comma-separated list of `HOST:PORT` addresses for the first connection.
     pub bootstrap_servers: String,
     /// `client.id`: the name in the brokers' logs, and for quotas.
     pub client_id: String,
@@ -61,32 +61,31 @@ pub struct ProducerConfig {
     pub idempotence: bool,
     /// `linger.ms`: how long a batch waits for more records before it is sent.
     pub linger: Duration,
-    /// `batch.size`: bytes of records, before compression, at which a batch is full. A larger
-    /// record gets a batch of its own. Memory is taken as records come, not ahead.
+    /// `batch.size`: the uncompressed size in bytes at which a batch is full. A larger record gets a batch of its own.
+    /// Memory is allocated as records arrive, not up front.
     pub batch_bytes: usize,
     /// `buffer.memory`: bytes of records that may wait for their acknowledgements; `send` waits
     /// while there is no room.
     pub buffer_bytes: usize,
-    /// `max.request.size`: bytes of a request, and so of a record.
+    /// `max.request.size`: the maximum size in bytes of a request, and therefore of a record.
     pub request_bytes_max: usize,
     /// `compression.type`, with `compression.gzip.level` or `compression.zstd.level`.
     pub compression: Compression,
-    /// `max.in.flight.requests.per.connection`: requests that may wait for a broker's answer. At
-    /// most 5 with idempotence; without it, more than 1 may change the order of records when one
-    /// is sent again.
+    /// `max.in.flight.requests.per.connection`: the maximum number of unanswered requests per broker. At most 5 with
+    /// idempotence. Without it, more than 1 lets a retry reorder records.
     pub in_flight_max: usize,
-    /// `retries`: how often a batch is sent again; the delivery timeout ends it, too.
+    /// `retries`: the maximum number of retries for a batch. The delivery timeout also limits them.
     pub retries: u32,
     /// `delivery.timeout.ms`: how long a record may take from `send` to its acknowledgement.
     pub delivery_timeout: Duration,
     /// `request.timeout.ms`: how long a broker may take for an answer.
     pub request_timeout: Duration,
-    /// `max.block.ms`: how long `send` waits for room, and for what a topic looks like.
+    /// `max.block.ms`: how long `send` waits for buffer space and topic metadata.
     pub block_max: Duration,
     /// `socket.connection.setup.timeout.ms`: how long opening a connection may take.
     pub connect_timeout: Duration,
-    /// `socket.connection.setup.timeout.max.ms`: how long it may take after it has failed; each time in
-    /// a row doubles the time.
+    /// `socket.connection.setup.timeout.max.ms`: the cap on the connect timeout, which doubles with each consecutive
+    /// failure.
     pub connect_timeout_max: Duration,
     /// `connections.max.idle.ms`: how long a connection may be idle before it is closed;
     /// [`Duration::MAX`] leaves it open.
@@ -96,28 +95,28 @@ pub struct ProducerConfig {
     /// `reconnect.backoff.ms` and `reconnect.backoff.max.ms`: waits between attempts to connect to a
     /// broker.
     pub reconnect_backoff: BackoffPolicy,
-    /// `metadata.max.age.ms`: how often the cluster is asked for its topics without need.
+    /// `metadata.max.age.ms`: the interval between periodic metadata refreshes.
     pub metadata_max_age: Duration,
-    /// `metadata.max.idle.ms`: how long a topic is asked about that nothing is sent to.
+    /// `metadata.max.idle.ms`: how long the producer keeps refreshing the metadata of an idle topic.
     pub metadata_max_idle: Duration,
     /// `partitioner.ignore.keys`: keys do not decide the partition.
     pub ignore_keys: bool,
-    /// `partitioner.adaptive.partitioning.enable`: partitions where much waits get less.
+    /// `partitioner.adaptive.partitioning.enable`: partitions with longer queues get fewer records.
     pub adaptive_partitioning: bool,
-    /// `partitioner.availability.timeout.ms`: a partition whose oldest batch has waited that long for
-    /// its broker gets no records without a key, while others are better off (KIP-794). Zero, the
-    /// default, and no adaptive partitioning leave it in.
+    /// `partitioner.availability.timeout.ms`: once a partition's oldest batch has waited this long for its broker,
+    /// keyless records go to other partitions if any are available (KIP-794). It has no effect if it is zero (the
+    /// default) or adaptive partitioning is off.
     pub availability_timeout: Duration,
-    /// Asked first for records that name no partition.
+    /// A custom partitioner, consulted first for records without an explicit partition.
     pub partitioner: Option<Arc<dyn super::CustomPartitioner>>,
-    /// `interceptor.classes`: who sees records go and their outcomes come, in this order.
+    /// `interceptor.classes`: interceptors that see each record and its outcome, called in this order.
     pub interceptors: Vec<Arc<dyn super::ProducerInterceptor>>,
-    /// Decides what is left to chance (partitions, jitter); `None` takes a seed from the system.
+    /// The seed for random choices (partitions, jitter); `None` takes a seed from the system.
     pub seed: Option<u64>,
 }
 
 impl ProducerConfig {
-    /// The defaults of Kafka's Java client, and larger batches.
+    /// The defaults of Kafka's Java client, except for a larger batch size.
     pub fn new(bootstrap_servers: impl Into<String>) -> Self {
         Self {
             bootstrap_servers: bootstrap_servers.into(),
@@ -156,7 +155,7 @@ impl ProducerConfig {
         Self { client_id: id.into(), ..self }
     }
 
-    /// Sets when a record counts as written. Less than [`Acks::All`] gives up idempotence.
+    /// Sets when a record counts as written. Any value other than [`Acks::All`] disables idempotence.
     #[must_use]
     pub fn acks(self, acks: Acks) -> Self {
         Self { acks, idempotence: self.idempotence && acks == Acks::All, ..self }
@@ -192,23 +191,23 @@ impl ProducerConfig {
         Self { delivery_timeout, ..self }
     }
 
-    /// Sets how long `send` waits for room, and for what a topic looks like.
+    /// Sets how long `send` waits for buffer space and topic metadata.
     #[must_use]
     pub fn block_max(self, block_max: Duration) -> Self {
         Self { block_max, ..self }
     }
 
-    /// Adds somebody who sees records go and their outcomes come, behind those who are there.
+    /// Adds an interceptor, which runs after the existing ones.
     #[must_use]
     pub fn interceptor(mut self, interceptor: impl super::ProducerInterceptor) -> Self {
         self.interceptors.push(Arc::new(interceptor));
         self
     }
 
-    /// Whether the settings fit each other.
+    /// Checks that the settings are consistent.
     ///
     /// # Errors
-    /// The first two that do not, or a codec that was not compiled in.
+    /// The first conflict between settings, or a codec that was not compiled in.
     pub fn check(&self) -> Result<(), ConfigError> {
         let conflict = |what| Err(ConfigError::Conflict { what });
         if self.idempotence && self.acks != Acks::All {

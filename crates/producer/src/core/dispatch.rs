@@ -1,7 +1,7 @@
 //! One Produce request: batches of several partitions that one broker leads.
 //!
-//! The core hands it out, the shell seals it (which compresses, and so stays outside of any lock),
-//! sends it and hands it back with what came of it.
+//! The core creates it. The shell seals it (outside any lock, because sealing compresses), sends it, and returns it to
+//! the core with the outcome.
 
 use super::batch::{BatchKey, Content};
 use super::config::Acks;
@@ -20,38 +20,38 @@ const LAST_VERSION_WITH_NAMES: i16 = 12;
 /// The last version of Produce that does not add its partitions to a transaction.
 const LAST_VERSION_OF_FIRST_PROTOCOL: i16 = 11;
 
-/// Batches for one broker. Hand it back by [`Producer::answered`](super::Producer::answered),
-/// whatever happens.
+/// Batches for one broker. Always return it through [`Producer::answered`](super::Producer::answered), even after a
+/// failure.
 #[derive(Debug)]
 pub struct Dispatch {
     pub(super) broker: BrokerId,
     pub(super) acks: Acks,
     pub(super) timeout_ms: u64,
-    /// By topic, so that each is named once.
+    /// Sorted by topic, so that the request lists each topic once.
     pub(super) batches: Vec<Outgoing>,
     pub(super) sealed: Sealed,
     /// The transactional id, if the batches belong to a transaction.
     pub(super) transaction: Option<(Str, TransactionProtocol)>,
 }
 
-/// What a request holds.
+/// Statistics of a sealed request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sealed {
-    /// Batches in it.
+    /// The number of batches.
     pub batches: u64,
-    /// Records in them.
+    /// The number of records.
     pub records: u64,
-    /// Those of them that were sent before.
+    /// The number of records that are being retried.
     pub records_again: u64,
     /// Bytes of the batches, compressed.
     pub bytes: u64,
-    /// How long the batches had waited since their first records came, all together.
+    /// The sum of the batches' queue times, each measured from the batch's first record.
     pub waited_ms: u64,
-    /// How long the one had that waited longest.
+    /// The longest queue time of any batch.
     pub waited_ms_max: u64,
 }
 
-/// One of the batches.
+/// One batch of a dispatch.
 #[derive(Debug)]
 pub(super) struct Outgoing {
     pub place: Place,
@@ -59,14 +59,14 @@ pub(super) struct Outgoing {
     pub topic: Str,
     pub topic_id: TopicId,
     pub partition: i32,
-    /// Since its first record came.
+    /// The time since its first record was added.
     pub waited_ms: u64,
     pub stamp: Option<ProducerStamp>,
     pub content: Content,
 }
 
 impl Dispatch {
-    /// Who must get it.
+    /// The destination broker.
     pub fn broker(&self) -> BrokerId {
         self.broker
     }
@@ -76,8 +76,8 @@ impl Dispatch {
         self.acks != Acks::None
     }
 
-    /// Compresses the batches, numbers them and computes their checksums. It is the one part of a
-    /// producer's work that takes its time.
+    /// Compresses the batches, writes their sequence numbers and computes their checksums. This is the only expensive
+    /// step in the producer.
     pub fn seal(&mut self) {
         let mut all = Sealed::default();
         for batch in &mut self.batches {
@@ -114,12 +114,12 @@ impl Dispatch {
         self.sealed = all;
     }
 
-    /// What it holds, as far as it was sealed.
+    /// Statistics of the batches that have been sealed.
     pub fn sealed(&self) -> Sealed {
         self.sealed
     }
 
-    /// The highest version that it can be sent in: topics without an id have only a name.
+    /// The highest Produce version that it can use. A topic without an id needs a version with topic names.
     pub fn version_max(&self) -> i16 {
         if matches!(self.transaction, Some((_, TransactionProtocol::First))) {
             return LAST_VERSION_OF_FIRST_PROTOCOL;

@@ -1,5 +1,5 @@
-//! Why a record did not arrive. Each error names the topic and, where there is one, the partition,
-//! the broker and the API; says whether trying again can help; and what a person can do about it.
+//! Delivery errors. Each error names the topic and, where applicable, the partition, the broker and the API. It also
+//! says whether a retry can help, and how to fix the problem.
 
 use headwater_client::core::{AdminError, CallError, Disposition, Refusal};
 use headwater_client::typed::{FormatError, Part};
@@ -7,7 +7,7 @@ use headwater_protocol::records::BatchError;
 use headwater_types::ErrorCode;
 use std::sync::Arc;
 
-/// Why a record was not taken, or not acknowledged.
+/// Why a record was not accepted, or not acknowledged.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProduceError {
@@ -17,11 +17,11 @@ pub enum ProduceError {
     NotAcknowledged {
         /// The topic's name.
         topic: String,
-        /// The partition in it.
+        /// The partition index.
         partition: i32,
         /// How long it waited.
         waited_ms: u64,
-        /// What went wrong last.
+        /// The most recent error.
         last: Option<Arc<ProduceError>>,
     },
     /// The broker refused the batch that the record was in.
@@ -36,9 +36,9 @@ pub enum ProduceError {
     Call {
         /// The topic's name.
         topic: String,
-        /// The partition in it.
+        /// The partition index.
         partition: i32,
-        /// What went wrong.
+        /// The underlying error.
         cause: CallError,
     },
     /// The broker's answer does not mention the partition.
@@ -46,22 +46,22 @@ pub enum ProduceError {
     NotAnswered {
         /// The topic's name.
         topic: String,
-        /// The partition in it.
+        /// The partition index.
         partition: i32,
     },
-    /// The cluster could not be asked about its topics.
+    /// The metadata request failed.
     #[error("no metadata: {cause}")]
     NoMetadata {
-        /// What went wrong.
+        /// The underlying error.
         cause: CallError,
     },
-    /// The producer could not get the number that makes it idempotent.
+    /// The producer could not get a producer id, which idempotence needs.
     #[error("no producer id: {cause}")]
     NoProducerId {
-        /// What went wrong.
+        /// The underlying error.
         cause: CallError,
     },
-    /// The broker refused the number that makes the producer idempotent.
+    /// The broker rejected the request for a producer id.
     #[error("no producer id: {0}")]
     ProducerIdRefused(Refusal),
     /// The record is larger than a request may be.
@@ -71,22 +71,22 @@ pub enum ProduceError {
     RecordTooLarge {
         /// The topic's name.
         topic: String,
-        /// What a request with nothing but the record takes, at most.
+        /// An upper bound on the size of a batch with only this record.
         bytes: usize,
         /// The lesser of `max.request.size` and `buffer.memory`.
         limit_bytes: usize,
     },
-    /// The cluster did not name the topic in time.
+    /// The topic did not appear in the metadata in time.
     #[error("topic {topic} is not known after {waited_ms} ms{}", because(.last.as_deref()))]
     UnknownTopic {
         /// The topic's name.
         topic: String,
-        /// How long it was waited for.
+        /// How long the producer waited.
         waited_ms: u64,
-        /// Why the cluster could not be asked, if so.
+        /// The last error from querying the cluster, if any.
         last: Option<Arc<ProduceError>>,
     },
-    /// The cluster refuses the topic's name, or this client the access to it.
+    /// The topic name is invalid, or this client may not access the topic.
     #[error("{0}")]
     TopicRefused(Refusal),
     /// The topic has no such partition.
@@ -96,15 +96,15 @@ pub enum ProduceError {
         topic: String,
         /// The partition that the record or the partitioner names.
         partition: i32,
-        /// How many there are.
+        /// The topic's partition count.
         partitions: usize,
     },
-    /// Records that wait for their acknowledgements filled the producer's memory all the time.
+    /// The producer's buffer stayed full of unacknowledged records for the whole wait.
     #[error("the producer's {limit_bytes} bytes of memory were full for {waited_ms} ms")]
     Full {
         /// `buffer.memory`.
         limit_bytes: usize,
-        /// How long room was waited for.
+        /// How long the producer waited for buffer space.
         waited_ms: u64,
     },
     /// The batch cannot be built.
@@ -112,19 +112,19 @@ pub enum ProduceError {
     Batch {
         /// The topic's name.
         topic: String,
-        /// The partition in it.
+        /// The partition index.
         partition: i32,
-        /// What is wrong.
+        /// The underlying error.
         cause: BatchError,
     },
-    /// The key or the value has no form as bytes.
+    /// The key or the value cannot be serialized.
     #[error("the {part} of a record for topic {topic} cannot be written: {cause}")]
     Format {
         /// The topic's name.
         topic: String,
-        /// Which of the two.
+        /// Whether the key or the value failed.
         part: Part,
-        /// What is wrong with it.
+        /// The serializer's error.
         cause: FormatError,
     },
     /// The transaction cannot be committed. Abort it; the producer goes on with the next one.
@@ -136,15 +136,16 @@ pub enum ProduceError {
     /// The program has aborted the record's transaction before a broker acknowledged the record.
     #[error("the transaction was aborted")]
     Aborted,
-    /// The transactional producer has ended, and its open transaction is not committed. Mostly a newer producer has
-    /// fenced it. To go on, create a new one.
+    /// The transactional producer is no longer usable, and its open transaction is not committed. Usually a newer
+    /// producer has fenced it. To continue, create a new one.
     #[error("the transactional producer has ended: {cause}")]
     Fenced {
         /// The failure of its last request.
         cause: AdminError,
     },
-    /// The coordinator has not confirmed a commit, so the transaction may be committed or not. The producer takes no
-    /// further transaction until its `settle_commit` has told the outcome. A new producer also settles the transaction.
+    /// The coordinator has not confirmed a commit, so the transaction may or may not be committed. The producer starts
+    /// no new transaction until `settle_commit` has returned the outcome. Starting a new producer also resolves the
+    /// transaction.
     #[error("the transaction may be committed or not: {cause}")]
     CommitInDoubt {
         /// The failure of the last attempt.
@@ -154,7 +155,7 @@ pub enum ProduceError {
     /// [`ProduceError::Abortable`].
     #[error("{0}")]
     Coordinator(AdminError),
-    /// The producer is closed, or was before the record was acknowledged.
+    /// The producer is closed, or was closed before the record was acknowledged.
     #[error("the producer is closed")]
     Closed,
     /// The topic was recreated with another number of partitions, and the record cannot move to its new partition:
@@ -167,8 +168,8 @@ pub enum ProduceError {
 }
 
 impl ProduceError {
-    /// Whether the same record may be taken if it is sent again. Without idempotence, and after
-    /// [`ProduceError::NotAcknowledged`], it may then be there twice.
+    /// Whether sending the same record again may succeed. Without idempotence, and after
+    /// [`ProduceError::NotAcknowledged`], that may write a duplicate.
     pub fn disposition(&self) -> Disposition {
         match self {
             Self::NotAcknowledged { .. }
@@ -195,7 +196,7 @@ impl ProduceError {
         }
     }
 
-    /// What a person can do about it.
+    /// Advice on how to fix the error.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::NotAcknowledged { last, .. } => match last {

@@ -1,5 +1,5 @@
-//! Code of a program's own that sees every record go and every outcome come, without the code that
-//! sends knowing of it: to add headers, to count, to audit.
+//! Interceptors: application hooks that see every record and its outcome, transparently to the code that sends. They
+//! can add headers, count or audit.
 
 use super::error::ProduceError;
 use super::record::{Record, Written};
@@ -29,11 +29,11 @@ use std::fmt;
 /// config.interceptors.push(Arc::new(NameTheHost("web-1".to_owned())));
 /// ```
 pub trait ProducerInterceptor: Send + Sync + 'static {
-    /// A record is about to get its partition; it can be changed.
+    /// Called before a record is assigned a partition. It may modify the record.
     fn on_send(&self, _record: &mut Draft<'_>) {}
 
-    /// So many records, which were written together, have been acknowledged or have failed; or one
-    /// record was not taken at all.
+    /// Called when records that were sent together are acknowledged or fail, with their count. Also called for a single
+    /// record that the producer did not accept.
     fn on_acknowledgement(&self, _records: u32, _outcome: Result<&Written, &ProduceError>) {}
 }
 
@@ -46,25 +46,25 @@ impl fmt::Debug for dyn ProducerInterceptor {
 /// A header's name and its value.
 pub type DraftHeader<'a> = (Cow<'a, [u8]>, Option<Cow<'a, [u8]>>);
 
-/// A record that interceptors may change before it is sent. What they leave is not copied.
+/// A record that interceptors may change before it is sent. Unchanged fields are not copied.
 #[derive(Clone, Debug)]
 pub struct Draft<'a> {
     /// The topic's name.
     pub topic: Cow<'a, str>,
     /// The partition; `None` leaves it to the partitioner.
     pub partition: Option<i32>,
-    /// What it is about.
+    /// The record's key.
     pub key: Option<Cow<'a, [u8]>>,
-    /// What it says.
+    /// The record's value.
     pub value: Option<Cow<'a, [u8]>>,
-    /// Names and values beside it.
+    /// The record's headers.
     pub headers: Vec<DraftHeader<'a>>,
-    /// Its time in milliseconds since 1970; `None` takes the clock's.
+    /// The timestamp in milliseconds since 1970; `None` uses the current time.
     pub timestamp_ms: Option<i64>,
 }
 
 impl<'a> Draft<'a> {
-    /// A draft of what the program sends.
+    /// A draft that borrows from `record`.
     pub fn new(record: &Record<'a>) -> Self {
         let header = |header: &RecordHeader<'a>| (header.key.into(), header.value.map(Cow::from));
         Self {
@@ -77,7 +77,7 @@ impl<'a> Draft<'a> {
         }
     }
 
-    /// Adds a header behind the others.
+    /// Appends a header.
     pub fn add_header(&mut self, name: &'a str, value: impl Into<Vec<u8>>) {
         self.headers.push((name.as_bytes().into(), Some(value.into().into())));
     }
@@ -101,8 +101,8 @@ impl<'a> Draft<'a> {
     }
 }
 
-/// Gives every record the header `traceparent`, where the program says which trace it works for
-/// (W3C Trace Context). A header that is there already stays.
+/// Adds a `traceparent` header (W3C Trace Context) to each record if the function returns a current trace. An existing
+/// header is kept.
 ///
 /// ```
 /// use headwater_producer::{ProducerConfig, TraceContext, TraceHeader};

@@ -7,9 +7,9 @@ pub(super) const RECORD_FRAME_BYTES_MAX: usize = 21;
 /// Bytes that a new batch reserves when its partition has not had one yet.
 pub(super) const FIRST_BATCH_BYTES: usize = 1_024;
 
-/// Requests in flight on one connection with idempotence: brokers remember as many of a
-/// producer's last batches, and know a repeated one only by that.
+/// The limit on in-flight requests per connection with idempotence. Brokers detect duplicates only among this many of a
+/// producer's latest batches.
 pub(super) const IDEMPOTENT_IN_FLIGHT_MAX: usize = 5;
 
-/// Bytes of a request around its batches, generously: header, topic names, lengths.
+/// A generous estimate of a request's overhead in bytes: header, topic names and lengths.
 pub(super) const REQUEST_FRAME_BYTES: usize = 512;

@@ -1,10 +1,9 @@
-//! The producer without I/O: records, answers and the time go in; requests, news and outcomes come
-//! out. Nothing here opens a socket, reads a clock, starts a task or draws a random number.
+//! The producer without I/O: records, responses and the time go in; requests, leader hints and outcomes come out.
+//! Nothing here opens a socket, reads a clock, starts a task or uses the system's randomness.
 //!
-//! Start with [`Producer`]: [`Producer::push`] puts a record into the batch that its partition
-//! collects, [`Producer::poll`] says what is to be done ([`Action`]). How a partition keeps its
-//! batches in order and numbers them is in `partition.rs`, what an answer means for each batch in
-//! `verdict.rs`.
+//! Start with [`Producer`]: [`Producer::push`] appends a record to its partition's open batch, and [`Producer::poll`]
+//! returns each [`Action`] to perform. `partition.rs` handles ordering and sequence numbers, and `verdict.rs`
+//! interprets the response for each batch.
 
 mod batch;
 mod config;

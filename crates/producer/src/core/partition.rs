@@ -1,19 +1,18 @@
-//! One partition's batches, oldest first: which may go now, under which number, and what becomes
-//! of it when the order is in danger.
+//! One partition's queue of batches, oldest first. It decides which batch may be sent, assigns sequence numbers, and
+//! preserves the order after failures.
 //!
-//! With idempotence each batch carries the producer's id and epoch and the number of its first
-//! record; the broker takes only the one that continues its count, and knows a repeated one. So:
+//! With idempotence, each batch carries the producer id, the epoch and a base sequence number. The broker accepts only
+//! the next expected sequence, and detects duplicates. So:
 //!
-//! * A batch gets its number when it is first sent and keeps it, whatever happens.
-//! * One that was sent before goes only when it is the oldest, and nothing new goes meanwhile.
-//! * The first one of a count goes alone: a broker that knows nothing of a producer takes whatever
-//!   comes, and would begin with the second where the first failed.
-//! * A batch may have been lost in front of others (refused, or given up). Nobody here reckons out
-//!   whether: the broker says so of the oldest one. Then, once nothing is under way, the partition
-//!   *begins anew*: the next epoch, counted from 0 (KIP-360). What is still in a socket with the
-//!   old epoch is refused by the broker, so nothing can be written twice.
-//! * A partition that was forgotten, having been idle, counts with another epoch when it is back: the
-//!   broker remembers its last batches, and would take new ones for repeats of them.
+//! * A batch gets its sequence number when it is first sent, and keeps it across retries.
+//! * A batch is retried only when it is the oldest, and no new batch is sent meanwhile.
+//! * The first batch of a sequence is sent alone. A broker without state for a producer accepts any sequence number, so
+//!   it would accept the second batch if the first failed.
+//! * A rejected or expired batch may leave a sequence gap. The producer does not try to detect that itself: the broker
+//!   reports it for the oldest batch. Then, once nothing is in flight, the partition bumps its epoch and restarts at
+//!   sequence 0 (KIP-360). The broker rejects delayed requests with the old epoch, so nothing is written twice.
+//! * An idle partition that the producer has forgotten uses a new epoch when it is used again. The broker remembers its
+//!   last batches, and would otherwise mistake new ones for duplicates.
 //! * A transactional producer never raises an epoch itself. A lost batch fails its transaction, and the coordinator gives
 //!   the next one a new epoch.
 
@@ -26,23 +25,24 @@ use headwater_protocol::records::{Compression, HEADER_BYTES, ProducerStamp};
 use headwater_types::BrokerId;
 use std::collections::VecDeque;
 
-/// Why a partition must count anew.
+/// Why a partition must reset its sequence numbers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Anew {
-    /// The broker misses batches, or knows nothing of the producer.
+    /// The broker found a sequence gap, or has no state for the producer.
     NextEpoch,
-    /// The broker knows a higher epoch of the producer: only another id helps.
+    /// The broker has a higher epoch for the producer, so a new producer id is needed.
     NextId,
 }
 
-/// What the partitions of a producer have in common.
+/// The settings that all partitions of a producer share.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rules {
     pub linger_ms: u64,
-    /// Batches before this number do not linger: somebody flushes, or needs their memory.
+    /// Batches with a lower serial number do not linger, because of a flush or a full buffer.
     pub hurried: u64,
     pub delivery_timeout_ms: u64,
-    /// A partition whose oldest batch waits longer for its broker lags; `u64::MAX` where none does.
+    /// A partition counts as lagging once its oldest batch has waited this long for its broker. `u64::MAX` disables the
+    /// check.
     pub availability_timeout_ms: u64,
     pub in_flight_max: usize,
     pub idempotent: bool,
@@ -52,32 +52,32 @@ pub(super) struct Rules {
 
 #[derive(Debug)]
 pub(super) struct Partition<T> {
-    /// Who takes its batches; `None` while it is not known.
+    /// The partition's leader, or `None` while it is unknown.
     pub leader: Option<BrokerId>,
     /// Oldest first; only the last one may be open.
     pub batches: VecDeque<Batch<T>>,
-    /// In whose list of partitions to be served it stands.
+    /// The broker whose ready queue holds this partition.
     pub listed_at: Option<BrokerId>,
-    /// Its entry in the producer's agenda.
+    /// The time of its timer in the producer's `agenda`.
     pub reminder_ms: Option<u64>,
-    /// Whether its broker keeps it waiting: others take its records, if they can.
+    /// Whether its broker is slow, so that the partitioner prefers other partitions.
     pub lags: bool,
-    /// Nothing is sent before.
+    /// No batch is sent before this time.
     pub resume_ms: u64,
     pub backoff: Backoff,
     identity: Option<Identity>,
     next_sequence: i32,
-    /// Set when the broker's count does not continue with the oldest batch.
+    /// Set when the sequence numbers must be reset, because the broker's sequence does not match the oldest batch.
     pub anew: Option<Anew>,
-    /// Whether the broker has taken a batch of this count.
+    /// Whether the broker has accepted a batch since the sequence started at 0.
     pub established: bool,
     /// Whether its batches wait until the coordinator has added it to the transaction.
     pub awaits_coordinator: bool,
-    /// Batches with a request.
+    /// The number of batches in flight.
     under_way: usize,
-    /// Who has them.
+    /// The broker that the in-flight batches were sent to.
     sent_to: Option<BrokerId>,
-    /// What the last batch took, rounded up: the next one will hardly take more.
+    /// The size of the last batch, rounded up, as an estimate for the next one.
     capacity_bytes: usize,
 }
 
@@ -102,7 +102,7 @@ impl<T> Partition<T> {
         }
     }
 
-    /// With what it counts its records, if it has begun to.
+    /// The producer id and epoch of its sequence numbers, once it has sent a batch.
     pub fn identity(&self) -> Option<Identity> {
         self.identity
     }
@@ -120,12 +120,12 @@ impl<T> Partition<T> {
         true
     }
 
-    /// Bytes that a batch will want which begins with a record of so many.
+    /// The buffer capacity for a new batch whose first record has `bytes` bytes.
     pub fn wanted_bytes(&self, bytes: usize) -> usize {
         self.capacity_bytes.max(HEADER_BYTES + bytes)
     }
 
-    /// Opens a batch behind the others.
+    /// Opens a batch at the end of the queue.
     pub fn open(
         &mut self,
         key: BatchKey,
@@ -137,7 +137,7 @@ impl<T> Partition<T> {
         self.batches.push_back(Batch::open(key, token, opened_ms, buffer, rules));
     }
 
-    /// The batch that may go now.
+    /// The index of the batch that may be sent now, if any.
     pub fn next(&self, now_ms: u64, rules: &Rules) -> Option<usize> {
         let elsewhere = self.under_way > 0 && self.sent_to != self.leader;
         let in_flight_max =
@@ -151,8 +151,8 @@ impl<T> Partition<T> {
         {
             return None;
         }
-        // The broker remembers the last five batches of a producer. One that is sent again may be one
-        // of them, and those behind it must not push it out.
+        // The broker remembers a producer's last five batches. A retried batch may be one of them, and later batches
+        // must not evict it.
         let repeats = |batch: &Batch<T>| batch.is_under_way() && batch.attempts > 1;
         if rules.idempotent && self.batches.front().is_some_and(repeats) {
             return None;
@@ -163,8 +163,8 @@ impl<T> Partition<T> {
         may.then_some(index)
     }
 
-    /// Takes the records of a batch away, numbered. `identity` is what a partition begins with that
-    /// has none; without one an idempotent batch cannot go.
+    /// Takes a batch's records for sending, and assigns its sequence number. A partition without an identity adopts
+    /// `identity`; if that is `None` too, an idempotent batch cannot be sent.
     pub fn take(
         &mut self,
         index: usize,
@@ -194,7 +194,7 @@ impl<T> Partition<T> {
         Some((batch.key, batch.stamp, std::mem::replace(&mut batch.content, Content::Away)))
     }
 
-    /// The records of a batch are back; says where it stands.
+    /// Puts a batch's records back after a request, and returns the batch's index in the queue.
     pub fn back(&mut self, key: BatchKey, content: Content) -> Option<usize> {
         let index = self.batches.iter().position(|batch| batch.key == key)?;
         let batch = self.batches.get_mut(index)?;
@@ -205,7 +205,8 @@ impl<T> Partition<T> {
         Some(index)
     }
 
-    /// Counts anew if it must and nothing is under way. Says whether the producer needs another id.
+    /// Resets the sequence numbers if that is pending and nothing is in flight. Returns whether the producer needs a
+    /// new id.
     pub fn begin_anew(&mut self) -> bool {
         if self.under_way > 0 {
             return false;
@@ -223,26 +224,26 @@ impl<T> Partition<T> {
         self.identity.is_none()
     }
 
-    /// From when on it lags, if nothing happens before.
+    /// The time at which the partition will count as lagging, unless it makes progress first.
     fn lags_from_ms(&self, rules: &Rules) -> u64 {
         let lingered = |batch: &Batch<T>| batch.opened_ms.saturating_add(rules.linger_ms);
         let due_ms = self.batches.front().map_or(u64::MAX, lingered);
         due_ms.saturating_add(rules.availability_timeout_ms)
     }
 
-    /// Sees whether it lags.
+    /// Updates `lags`.
     pub fn note_lag(&mut self, now_ms: u64, rules: &Rules) {
         self.lags = self.lags_from_ms(rules) <= now_ms;
     }
 
-    /// When it must be looked at again, if nothing happens before.
+    /// The time at which the partition must be checked again, unless an event comes first.
     pub fn next_look_ms(&self, now_ms: u64, rules: &Rules) -> Option<u64> {
         let untold = self.batches.iter().find(|batch| batch.token.is_some())?;
         let given_up = untold.opened_ms.saturating_add(rules.delivery_timeout_ms);
         let waiting = self.batches.iter().find(|batch| !batch.is_under_way());
         let due = waiting.and_then(|batch| {
             let due = batch.due_ms(rules).max(self.resume_ms);
-            // What is due already waits for something else than time.
+            // A batch that is already due is blocked by something else, so it needs no timer.
             (due > now_ms).then_some(due)
         });
         let lags_from = self.lags_from_ms(rules);

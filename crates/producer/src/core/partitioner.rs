@@ -1,16 +1,16 @@
 //! Which partition a record goes to.
 //!
-//! A key decides by its hash, as in Java's clients, so that every client puts a key into the same
-//! partition. Records without one stick to a partition until a batch is full and then go to
-//! another, the sooner the fewer batches wait there (KIP-794): a slow broker gets less.
+//! A keyed record is placed by the key's hash, as in Java's client, so that all clients map a key to the same
+//! partition. Keyless records stick to one partition until a batch is full, then switch. Partitions with fewer queued
+//! batches are more likely to be chosen (KIP-794), so a slow broker gets less.
 
 use headwater_types::SplitMix64;
 use std::fmt;
 
-/// A partitioner of the program's own.
+/// A partitioner supplied by the application.
 ///
-/// It is asked for each record that names no partition, while the producer holds its lock: it must
-/// be quick and must not call the producer.
+/// The producer calls it for each record without an explicit partition, while holding its lock. It must be quick and
+/// must not call the producer.
 pub trait CustomPartitioner: Send + Sync + 'static {
     /// The partition, `0 <= partition < partitions`; `None` leaves it to the sticky partitioner.
     fn partition(
@@ -50,7 +50,7 @@ pub fn murmur2(key: &[u8]) -> i32 {
     (hash ^ (hash >> 15)) as i32
 }
 
-/// The partition of a key among `partitions`, which are at least one.
+/// The partition for a key. `partitions` is at least 1.
 pub(super) fn of_key(key: &[u8], partitions: usize) -> usize {
     let positive = (murmur2(key) & i32::MAX) as usize;
     positive.checked_rem(partitions).unwrap_or(0)
@@ -65,9 +65,10 @@ pub(super) struct Sticky {
     pub bytes: usize,
 }
 
-/// Draws one of several partitions by what waits in each: `None` for one that has no leader.
+/// Picks a random partition, favouring those with shorter queues. A load of `None` means that the partition has no
+/// leader.
 ///
-/// Without `adaptive` all with a leader are alike. When none has one, any will do.
+/// Without `adaptive`, all partitions with a leader are equally likely. If none has a leader, any may be picked.
 pub(super) fn draw(
     loads: impl ExactSizeIterator<Item = Option<usize>> + Clone,
     adaptive: bool,
@@ -94,7 +95,7 @@ pub(super) fn draw(
     0
 }
 
-/// A number below `end`, or 0 where there is none.
+/// A random number below `end`, or 0 if `end` is 0.
 fn below(random: &mut SplitMix64, end: usize) -> usize {
     usize::try_from(random.draw() >> 1).unwrap_or(0).checked_rem(end).unwrap_or(0)
 }

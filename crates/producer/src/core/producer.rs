@@ -1,8 +1,8 @@
 //! The producer's state and its steps.
 //!
-//! Partitions that have something to do at a certain time stand in an agenda; those whose batch may
-//! go stand in the list of their leader, which serves them in turn. So a step costs what has
-//! happened, not what there is.
+//! A partition that must act at a certain time has a timer in `agenda`. One with a sendable batch is in its leader's
+//! ready queue, which is served round-robin. So the cost of a step depends on the number of events, not on the number
+//! of partitions.
 
 mod recreated;
 mod serve;
@@ -30,7 +30,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use transaction::Transaction;
 
-/// Who an idempotent producer is.
+/// The producer id and epoch of an idempotent producer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// Its id.
@@ -40,49 +40,49 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// The same id with the next epoch; `None` once there is none.
+    /// The same id with the next epoch; `None` if the epoch would overflow.
     pub(super) fn next(self) -> Option<Self> {
         Some(Self { epoch: ProducerEpoch(self.epoch.0.checked_add(1)?), ..self })
     }
 }
 
-/// What [`Producer::push`] needs when a record begins a batch.
+/// The inputs that [`Producer::push`] needs when a record opens a new batch.
 #[derive(Debug)]
 pub struct Opening<T> {
-    /// Whom the outcome of the batch is told.
+    /// The token that receives the batch's outcome.
     pub token: T,
     /// The time, on the clock of [`Producer::poll`].
     pub now_ms: u64,
 }
 
-/// A record that was taken.
+/// A record that the producer has accepted.
 #[derive(Debug)]
 pub struct Accepted<T> {
     /// The token of its batch.
     pub token: T,
-    /// Its number among the records of the token.
+    /// Its index among the token's records.
     pub index: u32,
     /// Whether there may be something to do: call [`Producer::poll`].
     pub poll: bool,
 }
 
-/// Why a record was not taken.
+/// Why a record was not accepted.
 #[derive(Debug, PartialEq)]
 pub enum Refused {
-    /// Not yet: as much waits for acknowledgements as the settings allow.
+    /// The buffer is full of unacknowledged records. Try again later.
     Full,
-    /// Not yet: the topic's partitions are not known; they are asked for.
+    /// The topic's partitions are not known yet, and the producer is fetching metadata. Try again later.
     NotKnown {
-        /// The code of the last answer about the topic, if it was an error.
+        /// The topic's error code in the last metadata response, if any.
         problem: Option<i16>,
-        /// Answers about topics so far: whoever waits can tell whether the problem is news.
+        /// The number of metadata responses so far, so that a waiting caller can tell whether `problem` is fresh.
         answers: u64,
     },
-    /// Never.
+    /// A permanent error.
     Error(ProduceError),
 }
 
-/// What is to be done.
+/// An action for the shell to perform.
 #[derive(Debug)]
 pub enum Action<T> {
     /// Send it and hand it back by [`Producer::answered`]. Requests for one broker must arrive in
@@ -92,43 +92,43 @@ pub enum Action<T> {
     Refresh(Vec<String>),
     /// Ask any broker for a producer id, then call [`Producer::identified`].
     Identify,
-    /// A newer leader is known: tell whoever keeps the cluster, then call [`Producer::learned`].
+    /// A response named a newer leader. Update the cached metadata, then call [`Producer::learned`].
     Hint(LeaderHint),
-    /// Tell what became of records.
+    /// Report the outcome of some records.
     Settle {
         /// The token of their batch.
         token: T,
-        /// Which of its records.
+        /// The indexes of the records within the token.
         records: Range<u32>,
-        /// Where they are, or why nowhere.
+        /// Where the records were written, or why they failed.
         outcome: Result<Written, ProduceError>,
     },
 }
 
-/// What came of a [`Dispatch`].
+/// The outcome of a [`Dispatch`].
 #[derive(Debug)]
 pub enum Answer {
     /// The broker answered.
     Response(Broker, ProduceResponse),
-    /// It was handed over to a broker that does not answer (acks=0).
+    /// The request was sent with acks=0, so there is no response.
     Unanswered {
-        /// Whether the broker has hung up since: it does so when something is wrong with a request.
+        /// Whether the broker has since closed the connection, which is how it signals an error with acks=0.
         hung_up: bool,
     },
-    /// It did not leave: there is no connection.
+    /// The request was not sent, because there is no connection.
     NotSent(CallError),
     /// No answer came.
     Failed(CallError),
 }
 
-/// Partitions that wait for one broker.
+/// One broker's queue of ready partitions, and its count of requests in flight.
 #[derive(Debug, Default)]
 struct Lane {
     ready: VecDeque<Place>,
     requests: usize,
 }
 
-/// Something that any broker may be asked, one request at a time.
+/// The retry state of a request that can go to any broker. Only one is in flight at a time.
 #[derive(Debug)]
 struct Question {
     under_way: bool,
@@ -136,8 +136,7 @@ struct Question {
     backoff: Backoff,
 }
 
-/// A producer. `T` finds whoever waits for a batch: a shared cell in the shell, a number in
-/// simulation.
+/// A producer. The token `T` identifies the waiters of a batch: a shared cell in the shell, a number in the simulation.
 #[derive(Debug)]
 pub struct Producer<T> {
     config: ProducerConfig,
@@ -145,27 +144,27 @@ pub struct Producer<T> {
     random: SplitMix64,
     topics: Topics<T>,
     lanes: BTreeMap<BrokerId, Lane>,
-    /// When a partition is to be looked at; each stands here once at most.
+    /// Timers for checking partitions, at most one per partition.
     agenda: BTreeSet<(u64, Place)>,
     identity: Option<Identity>,
     /// The open transaction of a transactional producer.
     transaction: Option<Transaction>,
     identifying: Question,
     refreshing: Question,
-    /// Metadata is needed before its time.
+    /// Metadata is needed before the next periodic refresh.
     refresh_wanted: bool,
-    /// A topic was never asked about: that does not wait.
+    /// A new topic needs metadata, so the refresh skips the backoff.
     new_topic: bool,
-    /// When metadata is asked for without need.
+    /// The time of the next periodic metadata refresh.
     refresh_due_ms: u64,
-    /// Bytes of records that are not settled.
+    /// The size of the records that have no outcome yet.
     used_bytes: usize,
-    /// Batches that are not settled.
+    /// The batches that have no outcome yet.
     unsettled: BTreeSet<(u64, u32)>,
     next_serial: u64,
-    /// Answers about topics so far.
+    /// The number of metadata responses so far.
     answers: u64,
-    /// Why the cluster cannot be asked, or gives no producer id.
+    /// The latest error from fetching metadata or a producer id.
     trouble: Option<Arc<ProduceError>>,
     closed: bool,
     spare: Spare,
@@ -173,7 +172,7 @@ pub struct Producer<T> {
 }
 
 impl<T: Clone> Producer<T> {
-    /// A producer that has sent nothing. `seed` decides what is left to chance.
+    /// Creates a producer. `seed` determines its random choices.
     pub fn new(mut config: ProducerConfig, seed: u64) -> Self {
         config.batch_bytes = config.batch_bytes.min(config.request_bytes_max);
         let mut random = SplitMix64::new(seed);
@@ -219,12 +218,11 @@ impl<T: Clone> Producer<T> {
         }
     }
 
-    /// Takes a record: its bytes are written into the batch that its partition collects. `now_ms` is
-    /// the time since 1970, for records without one; `open` is called when the record begins a
-    /// batch.
+    /// Appends a record to its partition's open batch. `now_ms` is the time since 1970, for records without a
+    /// timestamp. `open` is called if the record starts a new batch.
     ///
     /// # Errors
-    /// Why it was not taken; nothing has changed then, but that an unknown topic is asked about.
+    /// The record was not accepted. Nothing has changed, except that metadata is requested for an unknown topic.
     pub fn push(
         &mut self,
         record: &Record<'_>,
@@ -234,7 +232,7 @@ impl<T: Clone> Producer<T> {
         let (place, bytes) = self.admit(record)?;
         if self.used_bytes + bytes > self.config.buffer_bytes {
             if self.lanes.values().all(|lane| lane.requests == 0) {
-                // No answer will make room: what lingers must go.
+                // No request is in flight to free memory, so send the lingering batches now.
                 self.hurry();
             }
             return Err(Refused::Full);
@@ -248,7 +246,7 @@ impl<T: Clone> Producer<T> {
                 let error = ProduceError::UnknownPartition { topic, partition, partitions };
                 return Err(Refused::Error(error));
             }
-            // It may have been added a moment ago.
+            // The partition may have just been added, so refresh the metadata first.
             Err(_) => {
                 self.refresh_wanted = true;
                 return Err(Refused::NotKnown { problem: None, answers: self.answers });
@@ -260,7 +258,7 @@ impl<T: Clone> Producer<T> {
         let mut look_ms = None;
         if !partition.has_room(bytes, batch_bytes) {
             let Opening { token, now_ms } = open();
-            // The one before is full: it may go at once.
+            // If there was an open batch, it is full and can be sent at once.
             let due_ms = if partition.close_last() { 0 } else { self.rules.linger_ms };
             let key = (self.next_serial, 0);
             self.next_serial += 1;
@@ -284,7 +282,7 @@ impl<T: Clone> Producer<T> {
         });
         match taken {
             Ok(bytes) => self.used_bytes += bytes,
-            // Records are smaller than a request, and that is smaller than any batch can be.
+            // Not expected: a record is smaller than a request, which is below the size limit of a batch.
             Err(cause) => {
                 let (topic, partition) = (record.topic.to_owned(), index_of(place));
                 return Err(Refused::Error(ProduceError::Batch { topic, partition, cause }));
@@ -299,14 +297,13 @@ impl<T: Clone> Producer<T> {
         Ok(Accepted { token, index, poll: look_ms.is_some() })
     }
 
-    /// Why a record is not taken while others wait for room, who came before it: it could fill the
-    /// little room that a larger one of theirs would never find. An unknown topic is asked about
-    /// meanwhile.
+    /// Returns why a record is not accepted while earlier records wait for buffer space. Accepting it could starve a
+    /// larger record that came first. Metadata for an unknown topic is still requested.
     pub fn stand_back(&mut self, record: &Record<'_>) -> Refused {
         self.admit(record).err().unwrap_or(Refused::Full)
     }
 
-    /// The place of a record's topic, and how many bytes the record takes at most.
+    /// Checks a record, and returns its topic's index and an upper bound on its size.
     fn admit(&mut self, record: &Record<'_>) -> Result<(usize, usize), Refused> {
         if self.closed {
             return Err(Refused::Error(ProduceError::Closed));
@@ -337,7 +334,7 @@ impl<T: Clone> Producer<T> {
         }
     }
 
-    /// Decides what is to be done now, and says when to come again at the latest.
+    /// Appends the actions that are due to `actions`, and returns the deadline for the next poll.
     pub fn poll(&mut self, now_ms: u64, actions: &mut Vec<Action<T>>) -> u64 {
         while let Some(&(at_ms, place)) = self.agenda.first()
             && at_ms <= now_ms
@@ -364,7 +361,7 @@ impl<T: Clone> Producer<T> {
         self.agenda.first().map_or(u64::MAX, |&(at_ms, _)| at_ms).min(question_ms).min(tidy_ms)
     }
 
-    /// A dispatch is back.
+    /// Handles the outcome of a dispatch.
     pub fn answered(&mut self, now_ms: u64, dispatch: Dispatch, answer: Answer) {
         if let Some(lane) = self.lanes.get_mut(&dispatch.broker) {
             lane.requests = lane.requests.saturating_sub(1);
@@ -404,7 +401,7 @@ impl<T: Clone> Producer<T> {
         }
     }
 
-    /// Metadata was asked for: `cluster` is what is known now.
+    /// Handles the outcome of a metadata refresh.
     pub fn refreshed(&mut self, now_ms: u64, outcome: Result<&Cluster, &CallError>) {
         self.refreshing.under_way = false;
         match outcome {
@@ -432,7 +429,7 @@ impl<T: Clone> Producer<T> {
         self.answers
     }
 
-    /// More is known of the cluster.
+    /// Applies updated cluster metadata.
     pub fn learned(&mut self, now_ms: u64, cluster: &Cluster) {
         for topic in self.topics.learn(cluster, self.config.backoff, &mut self.random) {
             self.repartition(topic);
@@ -445,7 +442,7 @@ impl<T: Clone> Producer<T> {
         }
     }
 
-    /// A producer id was asked for.
+    /// Handles the outcome of a request for a producer id.
     pub fn identified(&mut self, now_ms: u64, outcome: Result<Identity, ProduceError>) {
         self.identifying.under_way = false;
         match outcome {
@@ -461,7 +458,8 @@ impl<T: Clone> Producer<T> {
                     other => other.disposition() == headwater_client::core::Disposition::Retriable,
                 };
                 if !again {
-                    // Later records ask anew: permissions can be given meanwhile.
+                    // Fail only the queued records. Later ones trigger a new request, because permissions may be
+                    // granted meanwhile.
                     self.give_up(&error);
                 }
                 self.trouble = Some(Arc::new(error));
@@ -472,19 +470,19 @@ impl<T: Clone> Producer<T> {
         }
     }
 
-    /// Has everything sent that was taken so far. It is settled once [`Producer::is_settled`] says
-    /// so of the number returned.
+    /// Sends all accepted records without lingering. Pass the returned number to [`Producer::is_settled`] to check
+    /// whether the flush is complete.
     pub fn flush(&mut self) -> u64 {
         self.hurry();
         self.next_serial
     }
 
-    /// Whether every batch before this number is settled.
+    /// Whether every batch with a serial number below `end` has its outcome.
     pub fn is_settled(&self, end: u64) -> bool {
         self.unsettled.first().is_none_or(|&(serial, _)| serial >= end)
     }
 
-    /// Takes no more records; what was taken is sent.
+    /// Stops accepting records, and sends those already accepted.
     pub fn close(&mut self) {
         self.closed = true;
         self.hurry();
@@ -500,28 +498,28 @@ impl<T: Clone> Producer<T> {
         self.closed && self.unsettled.is_empty()
     }
 
-    /// Closes the producer and gives up what is not settled; says how many records that were.
+    /// Closes the producer, fails all pending records, and returns their number.
     pub fn abandon(&mut self) -> u64 {
         self.closed = true;
         self.give_up(&ProduceError::Closed)
     }
 
-    /// Bytes of records that are not settled.
+    /// The size of the records that have no outcome yet.
     pub fn used_bytes(&self) -> usize {
         self.used_bytes
     }
 
-    /// Why the cluster cannot be asked at the moment, if so.
+    /// The current error from fetching metadata or a producer id, if any.
     pub fn trouble(&self) -> Option<&Arc<ProduceError>> {
         self.trouble.as_ref()
     }
 
-    /// How the producer was set up.
+    /// The producer's configuration.
     pub fn config(&self) -> &ProducerConfig {
         &self.config
     }
 
-    /// The partitions of a topic, if it is known; it is asked about if not.
+    /// A topic's partition count. If it is unknown, requests metadata and returns `None`.
     pub fn partitions(&mut self, topic: &str) -> Option<usize> {
         let Some(known) = self.topics.find(topic).and_then(|place| self.topics.get_mut(place))
         else {

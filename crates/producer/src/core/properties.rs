@@ -8,7 +8,7 @@ use headwater_protocol::records::Codec;
 use std::str::FromStr;
 use std::time::Duration;
 
-/// Every setting that [`ProducerConfig::set`] takes, or says more about.
+/// Every setting that [`ProducerConfig::set`] accepts, or rejects with a specific reason.
 const KEYS: [&str; 31] = [
     "acks",
     "batch.size",
@@ -43,7 +43,7 @@ const KEYS: [&str; 31] = [
     "transactional.id",
 ];
 
-/// Settings of Java's client whose subject does not exist here: a file that has them is taken as it is.
+/// Java client settings that do not apply here. They are accepted so that existing files work unchanged.
 const WITHOUT_SUBJECT: &[&str] =
     &["auto.include.jmx.reporter", "key.serializer", "transaction.timeout.ms", "value.serializer"];
 
@@ -81,7 +81,7 @@ impl ProducerConfig {
     /// ```
     ///
     /// # Errors
-    /// The first setting that does not exist, is not supported, or does not fit the others.
+    /// The first setting that is unknown, unsupported or in conflict with another.
     pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigError> {
@@ -99,14 +99,14 @@ impl ProducerConfig {
         if reconnects_evenly {
             config.reconnect_backoff.max_ms = config.reconnect_backoff.initial_ms;
         }
-        // As in Java 4, before other settings turn idempotence off: a file with too many requests in flight
-        // must say itself that it does without.
+        // As in Java's client 4.x, check this before other settings turn idempotence off: more than 5 requests in
+        // flight need an explicit `enable.idempotence=false`.
         config.check_in_flight()?;
-        // As in Java: who asks for less without a word about idempotence gets less.
+        // As in Java, weaker acks or zero retries disable idempotence unless it is set explicitly.
         if !idempotence_given && (config.acks != Acks::All || config.retries == 0) {
             config.idempotence = false;
         }
-        // As in Java, too: a long request timeout makes the delivery timeout longer by itself.
+        // As in Java, a long request timeout extends the default delivery timeout.
         if !delivery_given {
             let least = config.linger.saturating_add(config.request_timeout);
             config.delivery_timeout = config.delivery_timeout.max(least);
@@ -115,11 +115,11 @@ impl ProducerConfig {
         Ok(config)
     }
 
-    /// Changes one setting by its name in Java's client. The level of a codec counts once
-    /// `compression.type` has named it.
+    /// Changes one setting by its name in Java's client. A codec's level applies only if `compression.type` already
+    /// selects that codec.
     ///
     /// # Errors
-    /// The setting does not exist or is not supported, or its value means nothing.
+    /// The setting is unknown or unsupported, or its value is invalid.
     pub fn set(&mut self, key: &str, value: &str) -> Result<(), ConfigError> {
         let setting = Setting { key, value: value.trim() };
         match key {
@@ -204,7 +204,7 @@ impl ProducerConfig {
         Ok(())
     }
 
-    /// A level counts for its own codec: a file may name several.
+    /// Applies a level only if its codec is selected, because a file may set levels for several codecs.
     fn set_level(&mut self, codec: Codec, setting: Setting<'_>) -> Result<(), ConfigError> {
         let level = setting.number()?;
         if self.compression.codec == codec {

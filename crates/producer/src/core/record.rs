@@ -1,4 +1,4 @@
-//! What goes in, and where it ended up.
+//! Records to send, and the positions at which they were written.
 
 use super::limits::RECORD_FRAME_BYTES_MAX;
 use headwater_protocol::records::RecordHeader;
@@ -21,13 +21,13 @@ pub struct Record<'a> {
     pub topic: &'a str,
     /// The partition; `None` leaves it to the partitioner.
     pub partition: Option<i32>,
-    /// What it is about: records of one key go to one partition, and compaction keeps the last.
+    /// The key. Records with the same key go to the same partition, and compaction keeps the last.
     pub key: Option<&'a [u8]>,
-    /// What it says; `None` deletes the key from a compacted topic.
+    /// The value; `None` deletes the key from a compacted topic.
     pub value: Option<&'a [u8]>,
-    /// Names and values beside it.
+    /// The record's headers.
     pub headers: &'a [RecordHeader<'a>],
-    /// Its time in milliseconds since 1970; `None` takes the clock's.
+    /// The timestamp in milliseconds since 1970; `None` uses the current time.
     pub timestamp_ms: Option<i64>,
 }
 
@@ -49,7 +49,7 @@ impl<'a> Record<'a> {
         Self { value: Some(value.as_ref()), ..self }
     }
 
-    /// The record for one partition, whatever its key.
+    /// Sends the record to this partition, regardless of its key.
     #[must_use]
     pub fn partition(self, partition: i32) -> Self {
         Self { partition: Some(partition), ..self }
@@ -61,13 +61,13 @@ impl<'a> Record<'a> {
         Self { headers, ..self }
     }
 
-    /// The record with a time of its own, in milliseconds since 1970.
+    /// Sets the record's timestamp, in milliseconds since 1970.
     #[must_use]
     pub fn timestamp_ms(self, timestamp_ms: i64) -> Self {
         Self { timestamp_ms: Some(timestamp_ms), ..self }
     }
 
-    /// Bytes that it takes in a batch, at most. Java's client counts the same, so that both take the same
+    /// An upper bound on its size in a batch. It matches the Java client's estimate, so that both accept the same
     /// records.
     pub(super) fn bytes_max(&self) -> usize {
         let part =
@@ -84,36 +84,36 @@ fn length_bytes(length: usize) -> usize {
     bits.div_ceil(7) as usize
 }
 
-/// Where a record lies.
+/// Where a record was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecordPlace {
     /// The topic's name.
     pub topic: Str,
-    /// The partition in it.
+    /// The partition index.
     pub partition: i32,
-    /// The offset in the partition. `None` where the broker did not say: with acks=0, and for a
-    /// repeated batch that it knows to have, but not where.
+    /// The offset in the partition. `None` with acks=0, and for a duplicate batch whose offset the broker no longer
+    /// knows.
     pub offset: Option<Offset>,
-    /// Its time in milliseconds since 1970: the record's own, or the broker's where the topic has
+    /// The timestamp in milliseconds since 1970: the record's own, or the broker's if the topic has
     /// `message.timestamp.type=LogAppendTime`.
     pub timestamp_ms: i64,
 }
 
-/// Where a run of records lies that was written together.
+/// The position of consecutive records that were written together.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Written {
     /// The topic's name.
     pub topic: Str,
-    /// The partition in it.
+    /// The partition index.
     pub partition: i32,
-    /// The offset of the first one, see [`RecordPlace::offset`].
+    /// The offset of the first record, see [`RecordPlace::offset`].
     pub base_offset: Option<Offset>,
-    /// The broker's time where it counts instead of the records' own.
+    /// The broker's append time, if it replaces the records' own timestamps.
     pub log_append_time_ms: Option<i64>,
 }
 
 impl Written {
-    /// The place of one of the records, counted from the first.
+    /// The position of the record at `index`, counted from the first.
     pub fn place(&self, index: u32, timestamp_ms: i64) -> RecordPlace {
         RecordPlace {
             topic: self.topic.clone(),

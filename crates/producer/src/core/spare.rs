@@ -1,27 +1,26 @@
-//! Memory of batches that are done, for those that begin: a large buffer that is given back to the
-//! system costs more when it is had again (each of its pages is cleared) than all of its records.
+//! A pool that reuses the buffers of completed batches. Getting a large buffer from the system again costs more than
+//! writing all its records, because each page is zeroed.
 
 use bytes::{Bytes, BytesMut};
 
-/// Buffers that are kept at most: as many as a producer with the default memory has in use when it
-/// sends batches of a megabyte, and twice that.
+/// The maximum number of pooled buffers: twice what a producer uses with the default `buffer.memory` and 1 MiB batches.
 const BUFFERS_MAX: usize = 64;
 
 /// How long memory is kept while nothing is sent.
 const KEPT_MS: u64 = 1_000;
 
-/// A buffer may have so many times the bytes that are asked for.
+/// A reused buffer may be at most this many times larger than requested.
 const LARGER_MAX: usize = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Spare {
     buffers: Vec<BytesMut>,
-    /// When records were last on their way.
+    /// The last time at which records were pending.
     busy_ms: u64,
 }
 
 impl Spare {
-    /// A buffer with room for so many bytes.
+    /// A buffer with a capacity of at least `bytes`.
     pub fn take(&mut self, bytes: usize) -> BytesMut {
         let fits = |buffer: &BytesMut| {
             buffer.capacity() >= bytes && buffer.capacity() / LARGER_MAX <= bytes
@@ -29,7 +28,7 @@ impl Spare {
         self.buffers.pop().filter(fits).unwrap_or_else(|| BytesMut::with_capacity(bytes))
     }
 
-    /// Keeps the memory of a batch, if nobody else has it.
+    /// Returns a batch's buffer to the pool, unless it is still shared.
     pub fn give(&mut self, bytes: Bytes) {
         if self.buffers.len() < BUFFERS_MAX
             && let Ok(mut buffer) = bytes.try_into_mut()
@@ -39,7 +38,7 @@ impl Spare {
         }
     }
 
-    /// Lets go of everything once the producer was idle for a while; says when to ask again.
+    /// Frees all buffers once the producer has been idle for `KEPT_MS`. Returns the time of the next check.
     pub fn tidy(&mut self, now_ms: u64, idle: bool) -> u64 {
         if !idle {
             self.busy_ms = now_ms;

@@ -1,5 +1,5 @@
-//! The core against brokers made of a few lines, on virtual time: scripts for each rule, and random
-//! histories with faults at every step.
+//! Tests the core against minimal fake brokers on virtual time: a script for each rule, and random histories with
+//! faults at every step.
 
 mod brokers;
 mod histories;

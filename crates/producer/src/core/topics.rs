@@ -11,34 +11,34 @@ use headwater_protocol::wire::Str;
 use headwater_types::{SplitMix64, TopicId};
 use std::collections::BTreeMap;
 
-/// A partition by its place in [`Topics`]. Places of topics that were forgotten are used again.
+/// A partition's indexes in [`Topics`]. The indexes of forgotten topics are reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Place {
     pub topic: usize,
     pub partition: usize,
 }
 
-/// A time that is never long ago.
+/// A value of `used_ms` that keeps a topic from counting as idle.
 pub(super) const IN_USE: u64 = u64::MAX;
 
 #[derive(Debug)]
 pub(super) struct Topic<T> {
     pub name: Str,
-    /// Zero where the brokers send none.
+    /// Zero if the brokers send no topic id.
     pub id: TopicId,
-    /// By index. Those that the topic has lost stay while batches wait for them.
+    /// Indexed by partition. Partitions that no longer exist stay while they have queued batches.
     pub partitions: Vec<Partition<T>>,
-    /// How many the topic has; 0 while the cluster does not describe it.
+    /// The partition count; 0 while the metadata does not describe the topic.
     pub count: usize,
-    /// How many it had when the cluster last described it.
+    /// The partition count when the metadata last described the topic.
     last_count: usize,
-    /// A partition that it does not have and that a record named, with the answers there were then.
+    /// An unknown partition that a record named, and the number of metadata responses at that time.
     missing: Option<(i32, u64)>,
-    /// The error code of the last answer about it, if it was one.
+    /// The topic's error code in the last metadata response, if any.
     pub problem: Option<i16>,
-    /// When the last batch was opened; [`IN_USE`] while somebody waits for the topic to be known.
+    /// When the last batch was opened; [`IN_USE`] while a sender waits for the topic's metadata.
     pub used_ms: u64,
-    /// Bytes at which a batch is full; less than the setting once a broker found one too large.
+    /// The size at which a batch is full. It drops below `batch.size` once a broker rejects a batch as too large.
     pub batch_bytes: usize,
     sticky: Sticky,
 }
@@ -86,7 +86,7 @@ impl<T> Topics<T> {
             .collect()
     }
 
-    /// Begins to know a topic by its name.
+    /// Starts tracking a topic.
     pub fn add(&mut self, name: &str, batch_bytes: usize) {
         let name = Str::from(name);
         let topic = Topic {
@@ -109,8 +109,8 @@ impl<T> Topics<T> {
         self.names.insert(name, place);
     }
 
-    /// Forgets topics that nothing was sent to for so long, and of which nothing waits. Gives the
-    /// identities that their partitions have counted with.
+    /// Forgets topics that have been idle for `idle_ms` and have no queued batches. Returns the producer ids and epochs
+    /// that their partitions used.
     pub fn forget_idle(&mut self, now_ms: u64, idle_ms: u64) -> Vec<Identity> {
         let mut used = Vec::new();
         for (place, slot) in self.all.iter_mut().enumerate() {
@@ -131,7 +131,7 @@ impl<T> Topics<T> {
             .collect()
     }
 
-    /// Takes what the cluster says of the topics. Returns those that were recreated with another number of partitions.
+    /// Updates the topics from the metadata. Returns those that were recreated with a different partition count.
     pub fn learn(
         &mut self,
         cluster: &Cluster,
@@ -144,12 +144,13 @@ impl<T> Topics<T> {
             let described = cluster.topic(&topic.name);
             let is_recreated = described
                 .is_some_and(|new| new.id != topic.id && !new.id.is_zero() && !topic.id.is_zero());
-            // A recreated topic counts as missing until the batches for the old one are back, so that none is overtaken.
+            // A recreated topic counts as missing while batches for the old one are in flight, so that none is
+            // overtaken.
             let mut batches = topic.partitions.iter().flat_map(|partition| &partition.batches);
             let must_wait = is_recreated && batches.any(Batch::is_under_way);
             topic.problem = cluster.topic_error(&topic.name);
-            // A topic that vanished takes no more records: they would fill the memory of all others.
-            // What waits for it has its delivery timeout.
+            // A missing topic accepts no more records, because they would fill the buffer that all topics share. Its
+            // queued batches wait until the delivery timeout.
             let Some(described) = described.filter(|it| !must_wait && !it.partitions.is_empty())
             else {
                 topic.count = 0;
@@ -164,7 +165,7 @@ impl<T> Topics<T> {
             {
                 resized.push(place);
             }
-            // They are counted from 0 without gaps.
+            // Partitions are numbered from 0 without gaps.
             while topic.partitions.len() < topic.count {
                 topic.partitions.push(Partition::new(backoff, random.draw()));
             }
@@ -173,7 +174,7 @@ impl<T> Topics<T> {
                     i32::try_from(index).ok().and_then(|index| described.partitions.get(&index));
                 let leader = described.and_then(|described| described.leader);
                 if leader.is_some() && leader != partition.leader {
-                    // The back-off was for the old one.
+                    // The backoff applied only to the old leader.
                     partition.resume_ms = 0;
                 }
                 partition.leader = leader;
@@ -191,7 +192,7 @@ pub(super) struct Chooser<'a> {
 }
 
 impl<T> Topic<T> {
-    /// Whether nothing waits for it, and nothing was sent to it for so long.
+    /// Whether the topic has no queued batches and has been unused for `idle_ms`.
     fn is_idle(&mut self, now_ms: u64, idle_ms: u64) -> bool {
         // A sender that waits for the topic sets `IN_USE` again.
         self.used_ms = self.used_ms.min(now_ms);
@@ -199,7 +200,7 @@ impl<T> Topic<T> {
             && self.partitions.iter().all(|partition| partition.batches.is_empty())
     }
 
-    /// Whether an answer newer than the first asking still knows no such partition.
+    /// Whether the partition is still missing after a metadata response that arrived since a record first named it.
     pub fn lacks(&mut self, partition: i32, answers: u64) -> bool {
         match self.missing {
             Some((missing, since)) if missing == partition && since < answers => {
@@ -217,7 +218,7 @@ impl<T> Topic<T> {
     /// The partition of a record that takes at most `bytes`. There is at least one partition.
     ///
     /// # Errors
-    /// The partition that the record or the program's partitioner names, if there is none such.
+    /// The partition that the record or the custom partitioner chose, if it does not exist.
     pub fn choose(
         &mut self,
         record: &Record<'_>,
@@ -247,7 +248,7 @@ impl<T> Topic<T> {
             let Some(partition) = self.partitions.get(index) else { return false };
             // A batch is filled before another partition gets its turn.
             let fills = !spent || partition.has_room(bytes, self.batch_bytes);
-            // One that lags is better than none.
+            // Stay on a lagging partition if no healthy one exists.
             fills && (is_fine(partition) || partition.lags && !all.iter().any(is_fine))
         });
         if let Some(partition) = stays {

@@ -70,10 +70,10 @@ impl TransactionalConfig {
         Ok(config)
     }
 
-    /// Checks that the settings fit each other.
+    /// Checks that the settings are consistent.
     ///
     /// # Errors
-    /// The first one that does not.
+    /// The first invalid or conflicting setting.
     pub fn check(&self) -> Result<(), ConfigError> {
         if i16::try_from(self.transactional_id.len()).unwrap_or(0) == 0 {
             return Err(ConfigError::Conflict {
@@ -92,7 +92,7 @@ impl TransactionalConfig {
         self.producer.check()
     }
 
-    /// The timeout as a request carries it; 0 if none can.
+    /// The timeout in milliseconds for a request, or 0 if it does not fit an `i32`.
     pub(crate) fn timeout_ms(&self) -> i32 {
         i32::try_from(self.timeout.as_millis()).unwrap_or(0)
     }

@@ -1,4 +1,4 @@
-//! What an answer, or its absence, means for each batch that was sent.
+//! Decides the fate of each sent batch from the response, or from the lack of one.
 
 use super::dispatch::Outgoing;
 use super::error::ProduceError;
@@ -18,34 +18,33 @@ use std::collections::BTreeMap;
 /// Whether a broker may have seen a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Attempt {
-    /// It was sent, which counts as one of its tries.
+    /// The batch was sent, which counts against `retries`.
     Made,
-    /// There was nobody to send it to, which does not: a restart must not use them up.
+    /// The batch was not sent. This does not count, because a broker restart must not use up the retries.
     None,
 }
 
-/// What becomes of a batch.
+/// The decision for a batch after an attempt.
 #[derive(Debug, PartialEq)]
 pub(super) enum Verdict {
-    /// Its records are where they belong.
+    /// The batch was written.
     Written(Written),
-    /// It is sent again, after a wait.
+    /// Retry the batch after a backoff.
     Again {
         error: ProduceError,
-        /// Whether its leader must be looked for.
+        /// Whether to refresh the metadata to find the leader.
         refresh: bool,
         attempt: Attempt,
     },
-    /// The broker's count does not continue with it. If it is the oldest batch, its partition must
-    /// count anew; else it was only held up with those in front of it.
+    /// The broker expected another sequence number or epoch. If this is the oldest batch, its partition must reset its
+    /// sequence. Otherwise it only failed because an earlier batch did.
     OutOfCount { error: ProduceError, anew: Anew },
-    /// Its parts may fit.
+    /// The batch is too large, but may fit if it is split.
     TooLarge(ProduceError),
-    /// It is given up.
+    /// The batch has failed permanently.
     Refused {
         error: ProduceError,
-        /// The records that are at fault, where the broker names them (KIP-467): for each its place
-        /// in the batch and its own error.
+        /// The invalid records, if the broker names them (KIP-467): each one's index in the batch and its own error.
         at_fault: BTreeMap<u32, ProduceError>,
     },
 }
@@ -63,7 +62,7 @@ enum Named {
     Id(TopicId),
 }
 
-/// An answer, ready to be asked about each batch.
+/// A Produce response, indexed by partition.
 pub(super) struct Answered {
     broker: Broker,
     partitions: BTreeMap<(Named, i32), PartitionProduceResponse>,
@@ -86,7 +85,7 @@ impl Answered {
         Self { broker, partitions, endpoints: response.node_endpoints }
     }
 
-    /// What the answer says of a batch, and a newer leader if it names one (KIP-951).
+    /// The verdict for a batch, and a leader hint if the response has one (KIP-951).
     pub fn judge(&mut self, sent: &Outgoing) -> (Verdict, Option<LeaderHint>) {
         let by_id = (Named::Id(sent.topic_id), sent.partition);
         let found = self.partitions.remove(&by_id);
@@ -103,8 +102,7 @@ impl Answered {
 
     fn verdict(&self, sent: &Outgoing, answer: &PartitionProduceResponse) -> Verdict {
         let code = ErrorCode::from_code(answer.error_code);
-        // A repeated batch that is so old that the broker does not remember where it lies is
-        // written all the same.
+        // A duplicate counts as written, even if it is so old that the broker no longer knows its offset.
         if matches!(code, Some(ErrorCode::None | ErrorCode::DuplicateSequenceNumber)) {
             return Verdict::Written(Written {
                 topic: sent.topic.clone(),
@@ -128,7 +126,7 @@ impl Answered {
             {
                 Verdict::OutOfCount { error, anew: Anew::NextId }
             }
-            // A leader that is cut off answers so for as long as the cut lasts.
+            // Refresh the metadata, because an isolated leader returns these errors for as long as it is cut off.
             Some(
                 ErrorCode::RequestTimedOut
                 | ErrorCode::NotEnoughReplicas
@@ -202,7 +200,7 @@ impl Answered {
     }
 }
 
-/// What it means for a batch that no answer came.
+/// The verdict for a batch that got no response.
 pub(super) fn without_answer(sent: &Outgoing, cause: &CallError, attempt: Attempt) -> Verdict {
     let (topic, partition) = (sent.topic.to_string(), sent.partition);
     let error = ProduceError::Call { topic, partition, cause: cause.clone() };
@@ -213,12 +211,13 @@ pub(super) fn without_answer(sent: &Outgoing, cause: &CallError, attempt: Attemp
     }
 }
 
-/// Whether a call may work next time: also when the broker is not known at the moment, or sent
-/// something that broke the connection.
+/// Whether a retry may succeed. That includes a broker that is currently unknown, or that sent something that broke the
+/// connection.
 pub(super) fn may_help_to_try_again(error: &CallError) -> bool {
     match error {
         CallError::Unroutable(_) | CallError::Connection { .. } => true,
-        // As in Java, records that were taken outlast a change of passwords or certificates.
+        // As in Java, retry authentication errors, so that accepted records survive a rotation of passwords or
+        // certificates.
         other => other.is_authentication() || other.disposition() == Disposition::Retriable,
     }
 }

@@ -8,13 +8,13 @@ use headwater_client::{OwnRuntime, Security};
 use std::ops::Deref;
 use std::time::Duration;
 
-/// A [`Producer`] whose methods block. They must not be called in async code, and panic there. Dropped
-/// without [`BlockingProducer::close`], it gives up what is not acknowledged; that may be anywhere.
+/// A [`Producer`] whose methods block. They panic if called in async code. It may be dropped anywhere, but dropping it
+/// without [`BlockingProducer::close`] fails all unacknowledged records.
 ///
-/// Its interceptors may block, too, e.g. ask a database.
+/// Its interceptors may block too, e.g. to query a database.
 ///
-/// Methods of [`Producer`] that need no waiting (`try_send`, `metrics` ...) are this one's as well;
-/// the others are for [`BlockingProducer::wait`], where there is none of the same name here.
+/// The synchronous methods of [`Producer`] (`try_send`, `metrics` ...) are available through `Deref`. For an async
+/// method without a blocking version here, pass its future to [`BlockingProducer::wait`].
 ///
 /// ```no_run
 /// use headwater_producer::{BlockingProducer, ProducerConfig, Record};
@@ -36,7 +36,7 @@ impl BlockingProducer {
     /// Starts a producer and its thread.
     ///
     /// # Errors
-    /// Settings that cannot work, or a system that gives no thread.
+    /// The settings are invalid, or the thread cannot be started.
     pub fn new(config: ProducerConfig) -> Result<Self, ConfigError> {
         Self::with_security(config, Security::default())
     }
@@ -54,7 +54,7 @@ impl BlockingProducer {
         Ok(Self { producer, runtime })
     }
 
-    /// A producer from the settings of a client's file, those of [`Security`] included.
+    /// Creates a producer from client properties, including those of [`Security`].
     ///
     /// # Errors
     /// As [`Security::with_config`] and [`BlockingProducer::new`].
@@ -66,21 +66,20 @@ impl BlockingProducer {
         Self::with_security(config, security)
     }
 
-    /// Hands a record over, see [`Producer::send`].
+    /// Queues a record, see [`Producer::send`].
     ///
     /// # Errors
-    /// Why the record was not taken.
+    /// The record was not accepted.
     pub fn send(&self, record: Record<'_>) -> Result<Delivery, ProduceError> {
         self.runtime.wait(self.producer.send(record))
     }
 
-    /// Waits for what becomes of a record, or for any other future.
+    /// Waits for a record's delivery, or for any other future.
     pub fn wait<F: Future>(&self, future: F) -> F::Output {
         self.runtime.wait(future)
     }
 
-    /// Waits until everything that was taken is acknowledged or has failed, see
-    /// [`Producer::flush`].
+    /// Waits until all accepted records are acknowledged or have failed, see [`Producer::flush`].
     pub fn flush(&self) {
         self.runtime.wait(self.producer.flush());
     }
@@ -88,7 +87,7 @@ impl BlockingProducer {
     /// Ends the producer, see [`Producer::close`].
     ///
     /// # Errors
-    /// The time was over before everything was acknowledged.
+    /// The timeout expired before all records were acknowledged.
     pub fn close(self, within: Duration) -> Result<(), CloseError> {
         self.runtime.wait(self.producer.close(within))
     }
@@ -96,7 +95,7 @@ impl BlockingProducer {
 
 impl Drop for BlockingProducer {
     fn drop(&mut self) {
-        // Before the runtime goes: who waits for a record is told here and now.
+        // Fail the pending records before the runtime is dropped, so that their waiters are notified.
         self.producer.give_up();
     }
 }
@@ -130,7 +129,7 @@ impl BlockingTransactionalProducer {
     /// Starts a producer and its thread: see [`TransactionalProducer::new`].
     ///
     /// # Errors
-    /// The same, or the system gives no thread.
+    /// As `TransactionalProducer::new`, or the thread cannot be started.
     pub fn new(config: ProducerConfig, transactional_id: &str) -> Result<Self, ConfigError> {
         Self::with_config(TransactionalConfig::new(config, transactional_id))
     }
@@ -157,7 +156,7 @@ impl BlockingTransactionalProducer {
         Ok(Self { producer, runtime })
     }
 
-    /// A producer from the settings of a client's file, those of [`Security`] included.
+    /// Creates a producer from client properties, including those of [`Security`].
     ///
     /// # Errors
     /// As [`Security::with_config`] and [`BlockingTransactionalProducer::new`].
@@ -177,7 +176,7 @@ impl BlockingTransactionalProducer {
     /// See [`TransactionalProducer::settle_commit`].
     ///
     /// # Errors
-    /// The same.
+    /// As `TransactionalProducer::settle_commit`.
     pub fn settle_commit(&mut self) -> Result<(), ProduceError> {
         self.runtime.wait(self.producer.settle_commit())
     }
@@ -190,7 +189,7 @@ impl BlockingTransactionalProducer {
     /// See [`TransactionalProducer::close`].
     ///
     /// # Errors
-    /// The same.
+    /// As `TransactionalProducer::close`.
     pub fn close(self) -> Result<(), ProduceError> {
         self.runtime.wait(self.producer.close())
     }

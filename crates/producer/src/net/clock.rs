@@ -1,22 +1,22 @@
-//! The wall clock, for whoever asks it for every record: asking the system costs as much as all else
-//! that a small record needs, and mostly it is still the same millisecond.
+//! A cached wall clock for record timestamps. Reading the system clock costs as much as all other work for a small
+//! record, and usually returns the same millisecond.
 
 use headwater_client::environment;
 
 const MS_NS: u32 = 1_000_000;
 
-/// What one tick of a processor's counter takes at most, generously: none is as slow as 500 MHz.
+/// A safe upper bound on one tick of the CPU's counter: none runs as slowly as 500 MHz.
 const TICK_NS_MAX: u32 = 2;
 
-/// Tells the time in milliseconds since 1970, and remembers for how long that is true.
+/// Returns the time in milliseconds since 1970, and caches it while that millisecond lasts.
 #[derive(Debug)]
 pub(super) struct WallClock {
-    /// Ticks of the processor; `None` where they do not measure time.
+    /// Reads the CPU's tick counter; `None` if the counter is not a reliable clock.
     counter: Option<fn() -> u64>,
     now_ms: i64,
-    /// The counter before the system was asked,
+    /// The counter's value just before the system clock was last read.
     asked: u64,
-    /// and how many ticks later the millisecond is not over for certain.
+    /// The number of ticks after `asked` for which `now_ms` is certain to be current.
     ticks: u64,
 }
 
@@ -43,8 +43,8 @@ impl WallClock {
     }
 }
 
-/// The processor's counter where Linux itself tells the time by it: only then is it known to be
-/// steady, and the same on all cores.
+/// The CPU's timestamp counter, if Linux uses it as its clock source. Only then is it known to be steady and the same
+/// on all cores.
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 fn steady_counter() -> Option<fn() -> u64> {
     const SOURCE: &str = "/sys/devices/system/clocksource/clocksource0/current_clocksource";

@@ -1,4 +1,4 @@
-//! The outcome of a batch, shared by everybody who waits for one of its records.
+//! The outcome of a batch, shared by the deliveries of all its records.
 
 use crate::core::{ProduceError, RecordPlace, Written};
 use parking_lot::Mutex;
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tracing::Span;
 
-/// One a batch: a record costs a count of references, not an allocation.
+/// One per batch, so that a record costs a reference count instead of an allocation.
 #[derive(Default)]
 pub(super) struct Completion {
     state: Mutex<State>,
@@ -18,15 +18,14 @@ pub(super) struct Completion {
 
 #[derive(Default)]
 struct State {
-    /// Mostly one entry; several for a batch that was split, or of which single records are at
-    /// fault.
+    /// Usually one entry; several if the batch was split or the broker rejected individual records.
     settled: Vec<(Range<u32>, Result<Written, ProduceError>)>,
-    /// Who waits, by the number of their record.
+    /// The waiting tasks, each with the index of its record.
     waiting: Vec<(u32, Waker)>,
 }
 
 impl Completion {
-    /// Notes an outcome; whoever waits is to be woken.
+    /// Stores an outcome, and returns the wakers that the caller must wake.
     pub fn settle(
         &self,
         records: Range<u32>,
@@ -38,19 +37,18 @@ impl Completion {
     }
 }
 
-/// A record on its way; the future of its place. Dropping it changes nothing: the record is sent all
-/// the same.
+/// A future that resolves to the position at which a record was written. Dropping it does not cancel the send.
 ///
-/// It needs no runtime to be awaited, and ends at the latest when the delivery timeout is over or
-/// the producer closed.
+/// It needs no runtime to be awaited. It resolves at the latest when the delivery timeout expires or the producer is
+/// closed.
 #[must_use = "await it to learn whether the record was written, or drop it"]
 pub struct Delivery {
     batch: Arc<Completion>,
     index: u32,
     timestamp_ms: i64,
-    /// Its place among those who wait, if it has waited.
+    /// Its index in `waiting`, once it has registered a waker.
     slot: Option<usize>,
-    /// Ends with the delivery; there is one only while somebody traces.
+    /// The tracing span, which ends with the delivery. `None` unless tracing is enabled.
     span: Option<Box<Span>>,
 }
 
@@ -94,7 +92,8 @@ impl Future for Delivery {
         }
         let known = self.slot.and_then(|slot| state.waiting.get_mut(slot));
         match known {
-            // The place may have become another one's, when only others were settled.
+            // Check the index, because another delivery may have taken the slot after a partial outcome cleared the
+            // list.
             Some((index, waker)) if *index == self.index => waker.clone_from(cx.waker()),
             Some(_) | None => {
                 self.slot = Some(state.waiting.len());

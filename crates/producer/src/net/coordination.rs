@@ -1,10 +1,10 @@
 //! The task that speaks to the coordinator for a transactional producer.
 //!
-//! It carries out orders one after the other. So a caller may drop its future at any time, and a dropped transaction is
-//! aborted before the next one begins.
+//! It runs commands one at a time. So a caller may drop its future at any time, and a dropped transaction is aborted
+//! before the next one begins.
 //!
-//! If the coordinator is away, the task repeats a commit, an abort or a request for a new epoch until the producer is
-//! dropped. It reports an [`Outage`] after each `delivery.timeout.ms`, and callers stop waiting then.
+//! While the coordinator is unavailable, the task retries a commit, an abort or an epoch bump until the producer is
+//! dropped. After each `delivery.timeout.ms` it reports an [`Outage`], which makes callers stop waiting.
 
 use super::shared::Shared;
 use crate::calls::Coordinator;
@@ -17,7 +17,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot, watch};
 
-/// Work for the task, and the way back for its outcome.
+/// A command for the task, and the channel for its result.
 pub(super) type Order = (Work, oneshot::Sender<Result<(), ProduceError>>);
 
 pub(super) enum Work {
@@ -26,10 +26,10 @@ pub(super) enum Work {
     Abort,
 }
 
-/// The number of the transaction that takes records, or the reason why the producer has ended.
+/// The number of the open transaction, or the error that ended the producer.
 pub(super) type Progress = Result<u64, ProduceError>;
 
-/// The last timeout of the request that the task is repeating.
+/// The latest timeout error of the request that the task is retrying.
 pub(super) type Outage = Option<AdminError>;
 
 /// The error of a transaction that a coordinator has refused, or has left without an answer.
@@ -67,7 +67,7 @@ struct Task {
     coordinator: Coordinator<Client>,
     /// Whether a group's coordinator may have offsets of the open transaction.
     has_offsets: bool,
-    /// The timeout of an abort. The task repeats that abort before the next transaction.
+    /// The error of an abort that timed out. The task retries that abort before the next transaction.
     unanswered_abort: Option<AdminError>,
     outage: watch::Sender<Outage>,
 }
@@ -101,7 +101,7 @@ impl Task {
         self.outage.send_if_modified(|outage| outage.take().is_some());
     }
 
-    /// Carries out the orders of one transaction. An error ends the producer.
+    /// Runs the commands of one transaction. An error ends the producer.
     async fn run_transaction(
         &mut self,
         orders: &mut mpsc::UnboundedReceiver<Order>,
@@ -188,7 +188,8 @@ impl Task {
 
     async fn abort(&mut self) -> Result<(), ProduceError> {
         self.shared.with(|core, _| core.fail_transaction(ProduceError::Aborted));
-        // Brokers before Kafka 3.6 let a batch that comes behind the marker open a transaction that nobody ends.
+        // Wait for the batches in flight. Before Kafka 3.6, a batch that arrives after the abort marker opens a hanging
+        // transaction.
         self.shared.quiet().await;
         if !self.has_begun() {
             return Ok(());

@@ -1,4 +1,4 @@
-//! What a producer counts: once a batch, not once a record.
+//! The producer's metrics. They are updated per batch, not per record.
 
 use crate::core::{ProduceError, Sealed, Written};
 use headwater_client::metrics::{Metric, Metrics};
@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 const GROUP: &str = "producer-metrics";
 
-/// Latencies are those of the last one or two such spans, as in Java's client by default.
+/// The sample window. Latency metrics cover the last one or two windows, as in Java's client by default.
 const SPAN: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
@@ -24,11 +24,11 @@ pub(super) struct Figures {
     failed: AtomicU64,
 }
 
-/// How long something took of late.
+/// Recent latency samples: the previous window and the current one.
 #[derive(Debug)]
 struct Latency(Mutex<[Span; 2]>);
 
-/// What was measured within [`SPAN`].
+/// The samples of one [`SPAN`].
 #[derive(Clone, Copy, Debug)]
 struct Span {
     since: Instant,
@@ -48,7 +48,7 @@ impl Latency {
         Self(Mutex::new([Span::new(now); 2]))
     }
 
-    /// So many things took so long, together and at most.
+    /// Records `count` samples, given their total and their maximum.
     fn note(&self, now: Instant, count: u64, total_ms: f64, max_ms: f64) {
         let [before, current] = &mut *self.0.lock();
         if now.duration_since(current.since) >= SPAN {
@@ -59,7 +59,7 @@ impl Latency {
         current.max_ms = current.max_ms.max(max_ms);
     }
 
-    /// The average and the maximum in milliseconds; 0 where nothing was measured of late.
+    /// The recent average and maximum in milliseconds; 0 if there are no recent samples.
     fn of_late(&self, now: Instant) -> (f64, f64) {
         let spans = *self.0.lock();
         let late = spans.iter().filter(|span| now.duration_since(span.since) < 2 * SPAN);
@@ -90,14 +90,14 @@ impl Figures {
         }
     }
 
-    /// A request was answered that had left at that time.
+    /// Records the latency of an answered request that was sent at `since`.
     pub fn answered(&self, since: Instant) {
         let now = Instant::now();
         let took_ms = now.duration_since(since).as_secs_f64() * 1_000.0;
         self.request_latency.note(now, 1, took_ms, took_ms);
     }
 
-    /// A request is about to leave.
+    /// Counts a request that is being sent.
     pub fn sent(&self, now: Instant, sealed: &Sealed) {
         let (total_ms, max_ms) = (sealed.waited_ms as f64, sealed.waited_ms_max as f64);
         self.queue_time.note(now, sealed.batches, total_ms, max_ms);
@@ -108,7 +108,7 @@ impl Figures {
         add(&self.bytes, sealed.bytes);
     }
 
-    /// Records were acknowledged or have failed.
+    /// Counts the records as errors if they have failed.
     pub fn settled(&self, records: u32, outcome: &Result<Written, ProduceError>) {
         if outcome.is_err() {
             add(&self.failed, u64::from(records));

@@ -1,5 +1,5 @@
-//! The way to one broker: requests leave in the order in which the core gave them out, and several
-//! are under way at once.
+//! The task that sends to one broker. It sends requests in the order in which the core issued them, with several in
+//! flight.
 
 use super::shared::Shared;
 use crate::calls::{self, Sent};
@@ -15,11 +15,11 @@ type Waiting = (Dispatch, Sent<Connection>, Instant);
 pub(super) async fn serve(shared: Arc<Shared>, mut dispatches: mpsc::UnboundedReceiver<Dispatch>) {
     let (sent, mut waiting) = mpsc::unbounded_channel::<Waiting>();
     let sending = async {
-        // Moved in here, so that the other half ends with this one.
+        // Move the sender in here, so that the `answers` loop ends after this one.
         let sent = sent;
         while let Some(mut dispatch) = dispatches.recv().await {
             match calls::send(&shared.client, &mut dispatch).await {
-                // The other half takes everything before it ends.
+                // The channel send cannot fail, because the `answers` loop drains the channel before it ends.
                 Ok(handed_over) => {
                     let now = Instant::now();
                     shared.figures.sent(now, &dispatch.sealed());
@@ -30,8 +30,8 @@ pub(super) async fn serve(shared: Arc<Shared>, mut dispatches: mpsc::UnboundedRe
         }
     };
     let answers = async {
-        // A connection answers in order, and a new one begins when the old one has failed whatever
-        // was left: the oldest is always the next.
+        // The oldest request always completes next: responses arrive in order, and a broken connection fails its
+        // remaining requests before a new one opens.
         while let Some((dispatch, sent, since)) = waiting.recv().await {
             let answer = sent.answer().await;
             if matches!(answer, Answer::Response(..)) {

@@ -1,9 +1,7 @@
-//! The tokio shell around the [`core`](crate::core): one lock around it, a task that keeps the time,
-//! and a task for each broker.
+//! The tokio shell around the [`core`](crate::core): one lock around it, a timer task, and a task for each broker.
 //!
-//! Whoever changes something, a `send` that filled a batch as well as an answer, lets the core
-//! decide at once (`Shared::turn`) and hands its actions out. The lock is never held across an
-//! await, nor while a batch is compressed.
+//! After each event, such as a `send` that fills a batch or a response, the same thread polls the core (`Shared::turn`)
+//! and dispatches its actions. The lock is never held across an await, nor while a batch is compressed.
 
 mod blocking;
 mod clock;

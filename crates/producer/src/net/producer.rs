@@ -16,11 +16,10 @@ use std::time::Duration;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, timeout};
 
-/// A producer. Clones are one producer; it is cheap to have one wherever it is needed, and its
-/// methods may be called from any thread.
+/// A producer. Clones are cheap and share the same producer. Its methods may be called from any thread.
 ///
-/// When the last clone is dropped, what was taken is still sent, as long as the runtime lives;
-/// [`Producer::close`] waits for it.
+/// When the last clone is dropped, accepted records are still sent as long as the runtime lives; [`Producer::close`]
+/// waits for them.
 ///
 /// ```
 /// fn can_go_everywhere<T: Clone + Send + Sync + 'static>() {}
@@ -47,19 +46,19 @@ impl Drop for Inner {
 /// Why [`Producer::try_send`] did not take a record.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum TrySendError {
-    /// Not now: there is no room, or the topic is not known yet. [`Producer::send`] waits for it.
+    /// The buffer is full, or the topic's metadata is not known yet. [`Producer::send`] would wait.
     #[error("the producer cannot take the record at the moment")]
     NotNow,
-    /// Never.
+    /// The record was rejected, and waiting would not help.
     #[error("{0}")]
     Failed(#[from] ProduceError),
 }
 
-/// [`Producer::close`] was not done in time.
+/// [`Producer::close`] timed out.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{records} {} not acknowledged when the producer was closed", if *.records == 1 { "record was" } else { "records were" })]
 pub struct CloseError {
-    /// Records that were given up; some may have been written all the same.
+    /// The number of abandoned records. Some may still have been written.
     pub records: u64,
 }
 
@@ -68,7 +67,7 @@ impl Producer {
     /// the first record.
     ///
     /// # Errors
-    /// Settings that cannot work, or no runtime.
+    /// The settings are invalid, or there is no tokio runtime.
     pub fn new(config: ProducerConfig) -> Result<Self, ConfigError> {
         Self::with_transport(config, Box::new(TcpTransport))
     }
@@ -81,7 +80,7 @@ impl Producer {
         Self::with_transport(config, Box::new(security))
     }
 
-    /// A producer from the settings of a client's file, those of [`Security`] included.
+    /// Creates a producer from client properties, including those of [`Security`].
     ///
     /// # Errors
     /// As [`Security::with_config`] and [`Producer::new`].
@@ -93,7 +92,7 @@ impl Producer {
         Self::with_security(config, security)
     }
 
-    /// A producer over connections that come about otherwise.
+    /// A producer over a custom transport.
     ///
     /// # Errors
     /// As [`Producer::new`].
@@ -151,8 +150,8 @@ impl Producer {
         Ok(Self { inner: Arc::new(Inner { shared }) })
     }
 
-    /// A producer on a client that exists: they share connections and metadata. The client's settings for connections count
-    /// instead of the producer's.
+    /// A producer that shares an existing client's connections and metadata. The client's connection settings override
+    /// the producer's.
     ///
     /// # Errors
     /// As [`Producer::new`].
@@ -171,22 +170,21 @@ impl Producer {
         Ok(Self { inner: Arc::new(Inner { shared }) })
     }
 
-    /// Hands a record over. This waits while the producer's memory is full, or the topic not yet
-    /// known, for `max.block.ms` at most; then the record is in its batch and will be sent, and the
-    /// [`Delivery`] tells where it came to lie.
+    /// Queues a record. Waits up to `max.block.ms` for buffer space and topic metadata. On success the record is in a
+    /// batch and will be sent, and the [`Delivery`] resolves to its partition and offset.
     ///
     /// Records that are sent one after another to a partition are written in that order.
     ///
-    /// Cancel-safe: dropped before it ends, the record was not taken.
+    /// Cancel-safe: if dropped early, the record is not accepted.
     ///
     /// # Errors
-    /// Why the record was not taken.
+    /// The record was not accepted.
     pub async fn send(&self, record: Record<'_>) -> Result<Delivery, ProduceError> {
-        // A loop that sends never waits while there is room: on a runtime of one thread nothing else
-        // would run, the sending of batches included.
+        // Yield now and then. Otherwise a send loop never waits while the buffer has space, and on a single-threaded
+        // runtime it would starve the tasks that send batches.
         tokio::task::coop::consume_budget().await;
         if let Some(draft) = self.intercepted(&record) {
-            // In a box, so that others do not carry its room.
+            // Boxed, so that this path does not enlarge the future of sends without interceptors.
             return Box::pin(self.send_draft(draft)).await;
         }
         match self.inner.shared.push(&record, None) {
@@ -208,7 +206,7 @@ impl Producer {
         sent
     }
 
-    /// What interceptors make of a record, if there are any.
+    /// Runs the interceptors on a record. Returns `None` if there are none.
     fn intercepted<'a>(&self, record: &Record<'a>) -> Option<Draft<'a>> {
         let shared = &self.inner.shared;
         if shared.interceptors.is_empty() {
@@ -221,10 +219,10 @@ impl Producer {
         Some(draft)
     }
 
-    /// Hands a record over if that needs no waiting.
+    /// Queues a record if that is possible without waiting.
     ///
     /// # Errors
-    /// Why the record was not taken.
+    /// The record was not accepted.
     pub fn try_send(&self, record: Record<'_>) -> Result<Delivery, TrySendError> {
         let Some(draft) = self.intercepted(&record) else { return self.try_send_as_is(record) };
         let headers = draft.headers();
@@ -247,23 +245,22 @@ impl Producer {
         })
     }
 
-    /// Has everything sent at once that was taken so far, and waits until it is acknowledged or has
-    /// failed. What came of each record, its [`Delivery`] tells.
+    /// Sends all accepted records without lingering, and waits until they are acknowledged or have failed. Each
+    /// record's [`Delivery`] has its outcome.
     ///
-    /// Cancel-safe: dropped before it ends, the records are sent all the same.
+    /// Cancel-safe: if dropped early, the records are still sent.
     pub async fn flush(&self) {
         let shared = &self.inner.shared;
         let end = shared.with(|core, _| core.flush());
         shared.told(end).await;
     }
 
-    /// Takes no more records, also from other clones, and waits until those that were taken are
-    /// acknowledged or have failed.
+    /// Stops accepting records, on all clones, and waits until the accepted ones are acknowledged or have failed.
     ///
-    /// Dropped before it ends, the producer is closed, and goes on sending what it has.
+    /// If the future is dropped early, the producer stays closed and keeps sending its queued records.
     ///
     /// # Errors
-    /// The time was over first: the rest is given up, and each [`Delivery`] says so.
+    /// The timeout expired. The remaining records are abandoned, and each [`Delivery`] returns an error.
     pub async fn close(&self, within: Duration) -> Result<(), CloseError> {
         let shared = &self.inner.shared;
         shared.with(|core, _| core.close());
@@ -276,8 +273,7 @@ impl Producer {
         }
     }
 
-    /// Closes the producer and tells of whatever is not acknowledged that it will not be; says how many
-    /// records that were.
+    /// Closes the producer, fails all unacknowledged records, and returns their number.
     pub(super) fn give_up(&self) -> u64 {
         self.inner.shared.with(|core, _| core.abandon())
     }
@@ -292,7 +288,7 @@ impl Producer {
         self.inner.shared.creates_topics.store(false, std::sync::atomic::Ordering::Relaxed);
     }
 
-    /// The client beneath.
+    /// The underlying client.
     pub fn client(&self) -> &Client {
         &self.inner.shared.client
     }
@@ -333,8 +329,8 @@ impl Producer {
         self.inner.shared.look(core::Producer::used_bytes)
     }
 
-    /// What the producer has counted so far, by the names of Java's client: records, batches, bytes,
-    /// errors, and the memory in use. See [`metrics`](headwater_client::metrics) for how to export it.
+    /// The producer's metrics, named as in Java's client: records, batches, bytes, errors, and the memory in use. See
+    /// [`metrics`](headwater_client::metrics) for how to export them.
     ///
     /// ```no_run
     /// # fn example(producer: &headwater_producer::Producer) {
@@ -350,7 +346,8 @@ impl Producer {
         })
     }
 
-    /// Waits until a record is taken that was refused at first, if that can help.
+    /// Retries a record that was not accepted at first, waiting for buffer space or metadata. A permanent error is
+    /// returned at once.
     async fn send_later(
         &self,
         record: &Record<'_>,
@@ -367,7 +364,7 @@ impl Producer {
         let trouble_before = self.trouble();
         let mut place: Option<Place> = None;
         loop {
-            // Before the attempt, so that no news is missed in between.
+            // Register before the attempt, so that no notification is missed in between.
             let mut news = pin!(shared.news.notified());
             news.as_mut().enable();
             match shared.push(record, place.as_ref()) {
@@ -379,10 +376,10 @@ impl Producer {
                 }
                 Err(Refused::Full) => {}
                 Err(Refused::NotKnown { problem, answers }) => {
-                    // Others need not wait for its topic.
+                    // Leave the queue, so that other senders do not wait for this topic's metadata.
                     place = None;
                     self.check_admitted(trouble_before.as_ref())?;
-                    // An old answer does not count: the topic may have been created since.
+                    // Ignore an error from old metadata, because the topic may have been created since.
                     let is_new = *answers_before.get_or_insert(answers) < answers;
                     let problem = shared.topic_problem(record.topic, problem);
                     if let Some(error) = problem.filter(|_| is_new) {
@@ -408,7 +405,7 @@ impl Producer {
         self.inner.shared.look(|core| core.trouble().cloned())
     }
 
-    /// Fails if TLS or the login has failed since the trouble `before`. An older failure may have been mended.
+    /// Fails if there is a TLS or login error newer than `before`. An older one may have been fixed.
     fn check_admitted(&self, before: Option<&Arc<ProduceError>>) -> Result<(), ProduceError> {
         let new =
             self.trouble().filter(|now| before.is_none_or(|before| !Arc::ptr_eq(before, now)));

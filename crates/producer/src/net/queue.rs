@@ -1,32 +1,32 @@
-//! Who waits for room in the producer's memory. They get it in the order in which they came, so that a
-//! large record finds its room among any number of small ones.
+//! The queue of senders that wait for buffer space. It is first in, first out, so that small records cannot starve a
+//! large one.
 
 use super::shared::Shared;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use tokio::sync::Notify;
 
-/// Those who wait, the longest waiting first. Only the first one is woken; the next one is when it goes.
+/// The waiting senders, oldest first. Only the first is woken; it wakes the next when it leaves.
 #[derive(Default)]
 pub(super) struct Queue {
     waiting: VecDeque<Arc<Notify>>,
-    /// Bytes that were in use when the first one was refused: with fewer it may try again.
+    /// The bytes in use when the first sender was rejected. It may retry once usage drops below this.
     pub full_bytes: usize,
 }
 
 impl Queue {
-    /// Whether others come before `place`, or before a newcomer who has none.
+    /// Whether another sender is ahead of `place`. `None` stands for a sender that has not queued yet.
     pub fn is_ahead_of(&self, place: Option<&Place>) -> bool {
         let first = self.waiting.front();
         first.is_some_and(|first| place.is_none_or(|place| !Arc::ptr_eq(first, &place.turn)))
     }
 
-    /// Who is to be woken when there is room.
+    /// The sender to wake when there is space.
     pub fn first(&self) -> Option<Arc<Notify>> {
         self.waiting.front().cloned()
     }
 
-    /// Takes somebody out, wherever they stand; gives who is the first one by that.
+    /// Removes a sender from the queue. If it was the first, returns the new first one.
     fn leave(&mut self, turn: &Arc<Notify>) -> Option<Arc<Notify>> {
         let at = self.waiting.iter().position(|waiting| Arc::ptr_eq(waiting, turn))?;
         self.waiting.remove(at);
@@ -34,21 +34,22 @@ impl Queue {
     }
 }
 
-/// A place in the queue. Dropped, also by somebody who gives up after it was woken, it wakes the next.
+/// A position in the queue. Dropping the first one wakes the next sender, even if its owner was woken and then
+/// cancelled.
 pub(super) struct Place {
     shared: Arc<Shared>,
     turn: Arc<Notify>,
 }
 
 impl Place {
-    /// Queues up. There may have been room a moment before: try once more, then wait.
+    /// Joins the queue. The caller must retry once before it waits, because space may have just been freed.
     pub fn take(shared: &Arc<Shared>) -> Self {
         let turn = Arc::new(Notify::new());
         shared.queue(|queue| queue.waiting.push_back(Arc::clone(&turn)));
         Self { shared: Arc::clone(shared), turn }
     }
 
-    /// Waits until it may be worth trying.
+    /// Waits until this sender is woken to retry.
     pub async fn turn(&self) {
         self.turn.notified().await;
     }

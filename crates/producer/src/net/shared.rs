@@ -1,5 +1,4 @@
-//! What the producer's handles and tasks share, and the one way in which the core's decisions are
-//! carried out.
+//! The state shared by the producer's handles and tasks, and the only code that executes the core's actions.
 
 use super::clock::WallClock;
 use super::completion::{Completion, Delivery};
@@ -39,55 +38,55 @@ pub(super) struct Shared {
     pub figures: Figures,
     runtime: Handle,
     threads: Threads,
-    /// Whether others use what the client knows of topics.
+    /// Whether the client's metadata cache has other users.
     shares_metadata: bool,
     /// Whether a broker may create a missing topic for this producer.
     pub creates_topics: AtomicBool,
     started: Instant,
-    /// The timekeeper must wake up earlier.
+    /// Wakes the timer task when its deadline has moved earlier.
     earlier: Notify,
-    /// A topic is known, or batches are settled.
+    /// Notified after a metadata refresh, and when batches complete.
     pub news: Notify,
-    /// Batches wait until the coordinator has added their partitions to the transaction.
+    /// Notified when batches need the coordinator to add their partitions to the transaction.
     pub unadded: Notify,
 }
 
 struct State {
     core: core::Producer<Token>,
-    /// For records that bring no time of their own.
+    /// The clock for records without a timestamp.
     clock: WallClock,
-    /// Who sends to a broker. Dispatches enter while the lock is held, and so in order.
+    /// The channel to each broker's send task. Dispatches are enqueued under the lock, which keeps them in order.
     lanes: BTreeMap<BrokerId, mpsc::UnboundedSender<Dispatch>>,
-    /// Until when the timekeeper sleeps.
+    /// The time at which the timer task wakes next.
     timer_ms: u64,
     queue: Queue,
-    /// Numbers of those who tell interceptors of outcomes just now.
+    /// The serial numbers of the interceptor notifications in progress.
     telling: BTreeSet<u64>,
     next_telling: u64,
 }
 
-/// Whose the runtime's threads are.
+/// The owner of the runtime's threads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Threads {
-    /// The program's, which has other use for them.
+    /// The application, which also runs other work on them.
     Lent,
-    /// The producer's own: nobody suffers when an interceptor blocks one.
+    /// The producer, so an interceptor may block one.
     Own,
 }
 
-/// The client beneath a producer.
+/// A producer's underlying client.
 pub(super) enum Beneath {
     Own(Client),
     /// Others use it too, so the producer must not make it forget topics.
     Lent(Client),
 }
 
-/// Who lets the core decide.
+/// The task that polls the core.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Caller {
-    /// It will sleep until the core says.
+    /// The timer task, which then sleeps until the core's next deadline.
     Timekeeper,
-    /// It wakes the timekeeper where that sleeps too long.
+    /// Any other caller. It wakes the timer task if the deadline has moved earlier.
     Other,
 }
 
@@ -127,8 +126,8 @@ impl Shared {
         shared
     }
 
-    /// Puts a record into its batch, if it can be taken now and nobody waits for room who came before
-    /// `place`.
+    /// Appends a record to its batch, if the core accepts it and no sender ahead of `place` is waiting for buffer
+    /// space.
     pub fn push(
         self: &Arc<Self>,
         record: &Record<'_>,
@@ -162,7 +161,7 @@ impl Shared {
         }
     }
 
-    /// Changes the core and carries out what follows.
+    /// Applies `change` to the core, then executes the resulting actions.
     pub fn with<R>(
         self: &Arc<Self>,
         change: impl FnOnce(&mut core::Producer<Token>, u64) -> R,
@@ -173,26 +172,27 @@ impl Shared {
         changed
     }
 
-    /// Looks at the core.
+    /// Reads the core's state under the lock.
     pub fn look<R>(&self, look: impl FnOnce(&core::Producer<Token>) -> R) -> R {
         look(&self.state.lock().core)
     }
 
-    /// Changes the queue of those who wait for room.
+    /// Modifies the queue of senders that wait for buffer space.
     pub fn queue<R>(&self, change: impl FnOnce(&mut Queue) -> R) -> R {
         change(&mut self.state.lock().queue)
     }
 
-    /// Waits until every record before this number has its outcome, and interceptors know.
+    /// Waits until every batch with a serial number below `end` has its outcome, and the interceptors have been
+    /// notified.
     pub async fn told(&self, end: u64) {
         self.until(|state| state.core.is_settled(end)).await;
-        // Who tells of them has begun to when they were settled. Later ones tell of others, and under
-        // load there is always one.
+        // Wait only for the interceptor notifications that have already started, which include those for these batches.
+        // Under load, a later one is always in progress.
         let tellings = self.state.lock().next_telling;
         self.until(|state| state.telling.first().is_none_or(|&first| first >= tellings)).await;
     }
 
-    /// Waits until no batch waits and none is under way.
+    /// Waits until no batch is queued or in flight.
     pub async fn quiet(&self) {
         self.until(|state| state.core.is_quiet()).await;
     }
@@ -208,12 +208,12 @@ impl Shared {
         }
     }
 
-    /// A dispatch is back from its lane.
+    /// Passes a dispatch's outcome to the core.
     pub fn answered(self: &Arc<Self>, dispatch: Dispatch, answer: Answer) {
         self.with(|core, now_ms| core.answered(now_ms, dispatch, answer));
     }
 
-    /// Lets the core decide and hands out its actions; says when to come again.
+    /// Polls the core and executes its actions. Returns the deadline for the next poll.
     fn turn(self: &Arc<Self>, mut guard: MutexGuard<'_, State>, caller: Caller) -> u64 {
         let mut actions = Vec::new();
         let state = &mut *guard;
@@ -238,13 +238,15 @@ impl Shared {
                     if !self.interceptors.is_empty() {
                         told.push((count, outcome.clone()));
                     }
-                    // Under the lock: whoever sees that a batch is settled must find its outcome.
+                    // Store the outcome under the lock, so that any thread that sees the batch as complete also finds
+                    // its outcome.
                     wakers.extend(token.settle(records, outcome));
                     settled = true;
                 }
             }
         }
-        // Once everything is done the timekeeper ends, and all tasks and connections with it.
+        // Also wake the timer task once the producer has finished, because its exit ends all other tasks and
+        // connections.
         let sleeps_too_long = next_ms < state.timer_ms || state.core.is_over();
         let wake = caller == Caller::Other && sleeps_too_long;
         if wake || caller == Caller::Timekeeper {
@@ -257,7 +259,8 @@ impl Shared {
         }
         let has_room = state.core.used_bytes() < state.queue.full_bytes || state.core.is_closed();
         let first = if has_room { state.queue.first() } else { None };
-        // The answer to batches that were given up settles nothing, and an abort waits for it.
+        // An abort waits for the responses to batches that have already failed. They produce no `Settle` action, so
+        // notify anyway.
         settled |= state.core.transaction_failure().is_some();
         let has_unadded = state.core.has_partitions_to_add();
         drop(guard);
@@ -287,8 +290,8 @@ impl Shared {
         next_ms
     }
 
-    /// So many records have this outcome. An interceptor that panics does not take the producer's
-    /// tasks with it.
+    /// Reports the outcome of `records` records to the interceptors. Catches their panics to protect the producer's
+    /// tasks.
     pub fn tell_interceptors(&self, records: u32, outcome: Result<&Written, &ProduceError>) {
         self.call_out(|| {
             for interceptor in &self.interceptors {
@@ -300,10 +303,9 @@ impl Shared {
         });
     }
 
-    /// Runs code of the program's own. Within the producer's own runtime it may block, or use another
-    /// runtime, as if there were none here.
+    /// Runs application code. On the producer's own runtime, that code may block or use another runtime.
     pub fn call_out(&self, call: impl FnOnce()) {
-        // A handle of the producer may also be used in another runtime, where that could panic.
+        // A producer handle may also be used from another runtime, where `block_in_place` could panic.
         let is_within = || Handle::try_current().is_ok_and(|now| now.id() == self.runtime.id());
         if self.threads == Threads::Own && is_within() {
             tokio::task::block_in_place(call);
@@ -331,11 +333,11 @@ impl Shared {
             self.runtime.spawn(lane::serve(Arc::clone(self), dispatches));
             sender
         });
-        // A lane ends before its sender only with the runtime, and then so does everything.
+        // The send only fails when the runtime shuts down, which ends the whole producer.
         let _ = lane.send(dispatch);
     }
 
-    /// Why a topic that is asked for since `answers` answers cannot be written to, if that is final.
+    /// Converts a topic's metadata error code into an error, if the code is fatal.
     pub fn topic_problem(&self, topic: &str, code: Option<i16>) -> Option<ProduceError> {
         let refusal = Refusal {
             api: ApiKey::Metadata,
@@ -353,7 +355,7 @@ impl Shared {
     }
 }
 
-/// Wakes the core when its time has come, until the producer is over.
+/// The timer task. It polls the core at each deadline until the producer has finished.
 async fn keep_time(rites: LastRites) {
     let shared = &rites.0;
     loop {
@@ -361,7 +363,7 @@ async fn keep_time(rites: LastRites) {
         if shared.look(core::Producer::is_over) {
             return;
         }
-        // A far time is as good as none, and must not overflow.
+        // Cap a distant deadline, which never expires anyway, so that it cannot overflow.
         let wait = Duration::from_millis(next_ms.min(u64::from(u32::MAX) * 1_000));
         tokio::select! {
             biased;
@@ -371,7 +373,7 @@ async fn keep_time(rites: LastRites) {
     }
 }
 
-/// Ends the producer with its timekeeper, also when the runtime goes: nobody waits for ever.
+/// Fails all pending records when the timer task ends, even at runtime shutdown, so that no caller waits forever.
 struct LastRites(Arc<Shared>);
 
 impl Drop for LastRites {
@@ -384,7 +386,7 @@ impl Drop for LastRites {
 }
 
 async fn refresh(shared: Arc<Shared>, topics: Vec<String>) {
-    // Topics that the producer has forgotten are forgotten here as well.
+    // Evict the topics that the producer has forgotten from the client's cache too.
     if !shared.shares_metadata {
         shared.client.update_cluster(|cluster| cluster.with_topics_only(&topics));
     }
@@ -409,9 +411,9 @@ async fn identify(shared: Arc<Shared>) {
     shared.with(|core, now_ms| core.identified(now_ms, outcome));
 }
 
-/// The record's way to its acknowledgement, for whoever traces; nothing where nobody does.
+/// A tracing span from a record's send to its acknowledgement, or `None` if tracing is disabled.
 fn span_of(record: &Record<'_>) -> Option<Box<Span>> {
-    // Asked first, since also a span that nobody sees is made and dropped.
+    // Check the level first, because even a disabled span costs time to create and drop.
     if LevelFilter::current() < LevelFilter::DEBUG {
         return None;
     }

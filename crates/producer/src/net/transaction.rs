@@ -37,8 +37,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 /// # }
 /// ```
 ///
-/// The producer retries all that can pass, for `delivery.timeout.ms`. A longer outage fails the call, but not the
-/// producer. These errors remain:
+/// The producer retries transient errors for `delivery.timeout.ms`. A longer outage fails the call, but not the
+/// producer. The application must handle these errors:
 ///
 /// | error | the transaction | next step |
 /// |---|---|---|
@@ -51,12 +51,12 @@ pub struct TransactionalProducer {
     orders: mpsc::UnboundedSender<Order>,
     progress: watch::Receiver<Progress>,
     outage: watch::Receiver<Outage>,
-    /// The last commit, until the program has heard how it ended.
+    /// The pending result of the last commit, until the application has received it.
     open_commit: Option<oneshot::Receiver<Result<(), ProduceError>>>,
-    /// The outcome of the last commit, as the program has heard it.
+    /// The outcome of the last commit, as reported to the application.
     last_commit: Result<(), ProduceError>,
     runtime: Handle,
-    /// Transactions that were committed, aborted or dropped.
+    /// The number of transactions that were committed, aborted or dropped.
     ended: u64,
     is_open: bool,
 }
@@ -65,13 +65,13 @@ impl TransactionalProducer {
     /// Starts a producer. It fences an earlier one with the same `transactional.id`, and ends that one's open transaction.
     ///
     /// # Errors
-    /// The settings cannot work, or [`ConfigError::NotStarted`]: the coordinator has refused, or has not answered within
-    /// `max.block.ms`.
+    /// The settings are invalid, or [`ConfigError::NotStarted`]: the coordinator rejected the producer, or did not
+    /// respond within `max.block.ms`.
     pub async fn new(config: ProducerConfig, transactional_id: &str) -> Result<Self, ConfigError> {
         Self::with_config(TransactionalConfig::new(config, transactional_id)).await
     }
 
-    /// The same with a `transaction.timeout.ms` of your own, or with the settings of a file.
+    /// Like `new`, but takes a full config, e.g. with a custom `transaction.timeout.ms` or read from a file.
     ///
     /// # Errors
     /// As [`TransactionalProducer::new`].
@@ -90,7 +90,7 @@ impl TransactionalProducer {
         Self::with_transport(config, Box::new(security)).await
     }
 
-    /// A producer from the settings of a client's file, those of [`Security`] included.
+    /// Creates a producer from client properties, including those of [`Security`].
     ///
     /// # Errors
     /// As [`Security::with_config`] and [`TransactionalProducer::new`].
@@ -102,7 +102,7 @@ impl TransactionalProducer {
         Self::with_security(config, security).await
     }
 
-    /// A producer over connections that come about otherwise.
+    /// A producer over a custom transport.
     ///
     /// # Errors
     /// As [`TransactionalProducer::new`].
@@ -120,14 +120,14 @@ impl TransactionalProducer {
     ) -> Result<Self, ConfigError> {
         config.check()?;
         let core = |seed| core::Producer::transactional(config.clone(), seed);
-        // The limit of one search for a coordinator.
+        // The timeout for one coordinator lookup.
         let call_timeout = config.producer.request_timeout.min(config.producer.block_max);
         let producer =
             Producer::start_with(&config.producer, Some(call_timeout), core, transport, threads)?;
         Self::around(producer, config).await
     }
 
-    /// The same on a client that exists, as [`Producer::on`].
+    /// Starts a transactional producer on an existing client, like [`Producer::on`].
     ///
     /// # Errors
     /// As [`TransactionalProducer::new`].
@@ -167,21 +167,21 @@ impl TransactionalProducer {
         })
     }
 
-    /// Begins a transaction. There is one at a time, and the compiler sees to it. The timeout runs from its first record or
-    /// offset.
+    /// Begins a transaction. The borrow checker ensures that only one is open at a time. The timeout runs from its
+    /// first record or offset.
     pub fn begin(&mut self) -> Transaction<'_> {
         // A transaction that was leaked has not aborted itself.
         self.abort_open();
-        // A program that sent the records of a commit in doubt again could store them twice.
+        // Open no transaction while the last commit is in doubt, because resending its records could duplicate them.
         self.is_open = !self.is_in_doubt();
         let turn = if self.is_open { OnceLock::new() } else { self.last_commit.clone().into() };
         Transaction { producer: self, turn }
     }
 
-    /// Tells how the last commit has ended. After [`ProduceError::CommitInDoubt`] it waits until the coordinator is back,
-    /// without a limit. The producer then takes transactions again.
+    /// Returns the outcome of the last commit. After [`ProduceError::CommitInDoubt`] it waits indefinitely until the
+    /// coordinator is back. The producer then accepts transactions again.
     ///
-    /// Cancel-safe: the next call waits on.
+    /// Cancel-safe: the next call resumes the wait.
     ///
     /// # Errors
     /// As [`Transaction::commit`]. Here [`ProduceError::CommitInDoubt`] is final: the producer has ended.
@@ -201,7 +201,7 @@ impl TransactionalProducer {
     /// abort to the timeout or to the next producer.
     ///
     /// # Errors
-    /// The producer had ended before, its last commit is in doubt, or its coordinator is away.
+    /// The producer has already ended, its last commit is in doubt, or its coordinator is unavailable.
     pub async fn close(self) -> Result<(), ProduceError> {
         if self.is_in_doubt() {
             return self.last_commit;
@@ -223,7 +223,7 @@ impl TransactionalProducer {
         self.producer.disable_topic_creation();
     }
 
-    /// The client beneath.
+    /// The underlying client.
     pub fn client(&self) -> &Client {
         self.producer.client()
     }
@@ -258,7 +258,7 @@ impl TransactionalProducer {
 
     fn order(&self, work: Work) -> oneshot::Receiver<Result<(), ProduceError>> {
         let (reply, outcome) = oneshot::channel();
-        // If the task has ended, the receiver says so.
+        // If the task has ended, the returned receiver yields an error.
         drop(self.orders.send((work, reply)));
         outcome
     }
@@ -270,7 +270,7 @@ impl TransactionalProducer {
         order.await.unwrap_or_else(|_| Err(self.reason_of_end()))
     }
 
-    /// The task reports its end before it drops an order.
+    /// The error that ended the task. The task publishes it before it drops any command.
     fn reason_of_end(&self) -> ProduceError {
         self.progress.borrow().clone().err().unwrap_or(ProduceError::Closed)
     }
@@ -310,13 +310,13 @@ pub struct Transaction<'a> {
 }
 
 impl Transaction<'_> {
-    /// Hands a record over, as [`Producer::send`]. Its [`Delivery`] may be dropped, because a record that fails later fails
-    /// the commit.
+    /// Queues a record, like [`Producer::send`]. Its [`Delivery`] may be dropped, because a record that fails later
+    /// fails the commit.
     ///
-    /// Cancel-safe: dropped before it ends, the record was not taken.
+    /// Cancel-safe: if dropped early, the record is not accepted.
     ///
     /// # Errors
-    /// The record was not taken. If the record itself is at fault, the transaction goes on without it.
+    /// The record was not accepted. If the record itself is invalid, the transaction continues without it.
     pub async fn send(&self, record: Record<'_>) -> Result<Delivery, ProduceError> {
         match self.turn.get() {
             Some(turn) => turn.clone()?,
@@ -325,8 +325,8 @@ impl Transaction<'_> {
         self.producer.producer.send(record).await
     }
 
-    /// Commits a consumer's offsets with the transaction: for each partition that of the next record to read. An offset that
-    /// was the consumer's position when it told `member` is stored with its leader epoch.
+    /// Commits a consumer's offsets with the transaction. Each is the offset of the next record to read. An offset that
+    /// equals the consumer's position at the time it returned `member` is stored with its leader epoch.
     ///
     /// If the future is dropped, the offsets are added all the same.
     ///
@@ -364,13 +364,14 @@ impl Transaction<'_> {
         producer.last_commit.clone()
     }
 
-    /// Takes all records and offsets back.
+    /// Aborts the transaction, discarding its records and offsets.
     ///
     /// If the future is dropped, the abort goes on.
     ///
     /// # Errors
-    /// [`ProduceError::Abortable`] if the coordinator is away: the producer repeats the abort before the next transaction.
-    /// Otherwise the producer has ended, and the transaction is aborted by its timeout, or by the next producer.
+    /// [`ProduceError::Abortable`] if the coordinator is unavailable: the producer retries the abort before the next
+    /// transaction. After any other error the producer has ended, and the transaction is aborted by its timeout or by
+    /// the next producer.
     pub async fn abort(self) -> Result<(), ProduceError> {
         self.check()?;
         let order = self.producer.end(Work::Abort);
@@ -382,7 +383,7 @@ impl Transaction<'_> {
     /// See [`Transaction::send`].
     ///
     /// # Errors
-    /// The same.
+    /// As `Transaction::send`.
     pub fn blocking_send(&self, record: Record<'_>) -> Result<Delivery, ProduceError> {
         self.producer.runtime.block_on(self.send(record))
     }
@@ -390,7 +391,7 @@ impl Transaction<'_> {
     /// See [`Transaction::commit_offsets`].
     ///
     /// # Errors
-    /// The same.
+    /// As `Transaction::commit_offsets`.
     pub fn blocking_commit_offsets(
         &self,
         member: &GroupMember,
@@ -402,7 +403,7 @@ impl Transaction<'_> {
     /// See [`Transaction::commit`].
     ///
     /// # Errors
-    /// The same.
+    /// As `Transaction::commit`.
     pub fn blocking_commit(self) -> Result<(), ProduceError> {
         self.producer.runtime.clone().block_on(self.commit())
     }
@@ -410,7 +411,7 @@ impl Transaction<'_> {
     /// See [`Transaction::abort`].
     ///
     /// # Errors
-    /// The same.
+    /// As `Transaction::abort`.
     pub fn blocking_abort(self) -> Result<(), ProduceError> {
         self.producer.runtime.clone().block_on(self.abort())
     }

@@ -6,7 +6,7 @@ use headwater_client::typed::{Encoded, Part, Serialize};
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-/// A [`Producer`] for one topic, with types for keys and values. Clones are one producer.
+/// A [`Producer`] for one topic, with typed keys and values. Clones share the same producer.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -56,23 +56,23 @@ impl Producer {
 }
 
 impl<K: Serialize + ?Sized, V: Serialize + ?Sized> TypedProducer<K, V> {
-    /// Hands a record over, see [`Producer::send`].
+    /// Serializes and queues a record, see [`Producer::send`].
     ///
-    /// Cancel-safe: dropped before it ends, the record was not taken.
+    /// Cancel-safe: if dropped early, the record is not accepted.
     ///
     /// # Errors
-    /// Why the record was not taken.
+    /// The record was not accepted.
     pub async fn send(&self, key: &K, value: &V) -> Result<Delivery, ProduceError> {
         self.send_with(Record::default(), key, value).await
     }
 
-    /// The same with the headers, the time and the partition of a [`Record`], whose topic, key and
-    /// value do not count.
+    /// Like `send`, but takes the headers, timestamp and partition from a [`Record`], whose topic, key and value are
+    /// ignored.
     ///
-    /// Cancel-safe: dropped before it ends, the record was not taken.
+    /// Cancel-safe: if dropped early, the record is not accepted.
     ///
     /// # Errors
-    /// Why the record was not taken.
+    /// The record was not accepted.
     pub async fn send_with(
         &self,
         record: Record<'_>,

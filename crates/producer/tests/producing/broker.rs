@@ -16,7 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-/// Long enough for a loaded machine; nothing here waits for it to pass.
+/// Long enough for a loaded machine. No passing test waits for it to expire.
 const PATIENCE: Duration = Duration::from_secs(60);
 
 pub async fn broker() -> Broker {
@@ -35,7 +35,7 @@ pub async fn create_topic(bootstrap: &str, name: &str, partitions: i32) {
     assert!(created[name].is_ok(), "{:?}", created[name]);
 }
 
-/// What a producer must do with any broker.
+/// The checks that the producer must pass against any broker.
 async fn everything(bootstrap: &str) {
     in_order_with_every_codec(bootstrap).await;
     headers_keys_and_times(bootstrap).await;
@@ -68,7 +68,7 @@ async fn in_order_with_every_codec(bootstrap: &str) {
 
 async fn headers_keys_and_times(bootstrap: &str) {
     let producer = Producer::new(config(bootstrap)).unwrap();
-    // The broker creates it when it is asked for.
+    // The broker auto-creates this topic on the metadata request.
     let topic = "created-by-writing";
     let headers = [Header { key: b"a", value: Some(b"1") }, Header { key: b"a", value: None }];
     let record = Record::to(topic).key("k").headers(&headers).partition(0).timestamp_ms(7);
@@ -155,7 +155,7 @@ async fn a_broker_that_starts_again_gets_everything_once() {
     broker.stop();
 }
 
-/// On a clock that moves when nothing else can happen.
+/// Runs on a paused clock, which advances only when all tasks are idle.
 #[tokio::test(start_paused = true)]
 async fn nobody_waits_for_ever() {
     let producer = Producer::with_transport(config("nobody:1"), Box::new(Refusing)).unwrap();
@@ -168,7 +168,7 @@ async fn nobody_waits_for_ever() {
     assert_eq!(error, ProduceError::Closed);
 }
 
-/// TCP of which it is known whether it is still there.
+/// A TCP transport whose `Arc` lets a test see when it is dropped.
 struct Mortal(Arc<()>);
 
 impl Transport for Mortal {
@@ -212,7 +212,7 @@ fn a_program_without_a_runtime_can_produce() {
     runtime.block_on(broker.shutdown()).unwrap();
 }
 
-/// Does what a synchronous database client does: waits in a runtime of its own.
+/// An interceptor that blocks on its own runtime, like a synchronous database client.
 #[derive(Default)]
 struct Synchronous(AtomicUsize);
 
@@ -242,7 +242,7 @@ fn interceptors_of_a_blocking_producer_may_block() {
     let producer = BlockingProducer::new(config).unwrap();
     drop(producer.send(Record::to("t").value("1")).unwrap());
     producer.flush();
-    // Not taken, and so told of by the thread that sends.
+    // This record is rejected, so the sending thread notifies the interceptor.
     producer.send(Record::to("t").partition(7)).unwrap_err();
     assert_eq!(interceptor.0.load(Ordering::Relaxed), 4);
 }

@@ -1,4 +1,4 @@
-//! The examples do what they say.
+//! Runs the examples and checks their results.
 
 #[allow(dead_code, reason = "its main function")]
 #[path = "../../examples/produce.rs"]

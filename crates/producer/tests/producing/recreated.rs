@@ -13,7 +13,8 @@ async fn recreate(bootstrap: &str, partitions: i32) {
     create_topic(bootstrap, "t", partitions).await;
 }
 
-/// A producer that knows the topic. With a backoff, a refresh of its metadata could come while the topic is deleted.
+/// A producer that has the topic's metadata. Its backoff is zero, because a delayed refresh could run while the topic
+/// is deleted.
 async fn producer(bootstrap: &str) -> Producer {
     let mut config = config(bootstrap);
     config.backoff.initial_ms = 0;

@@ -1,4 +1,4 @@
-//! What a program sees of its records on their way: interceptors and figures.
+//! Tests of interceptors and metrics.
 
 use crate::common::records;
 use headwater_broker::{Broker, BrokerOptions};
@@ -12,7 +12,7 @@ use std::time::Duration;
 const PATIENCE: Duration = Duration::from_secs(60);
 const CONTEXT: TraceContext = TraceContext { trace_id: [1; 16], parent_id: [2; 8], flags: 1 };
 
-/// Writes values large and notes outcomes.
+/// Converts values to upper case, and records outcomes.
 #[derive(Default)]
 struct Loud(Mutex<Vec<(u32, Result<i32, String>)>>);
 

@@ -1,5 +1,4 @@
-//! Who waits for the producer, for room in its memory or for its acknowledgements, gets what they
-//! wait for, whatever others do meanwhile.
+//! Callers that wait for buffer space or for acknowledgements are not starved by other callers.
 
 use headwater_broker::testing::TestBroker;
 use headwater_producer::{
@@ -14,7 +13,7 @@ use std::time::Duration;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Polls a future once; it must have to wait.
+/// Polls a future once, and asserts that it is pending.
 async fn begin<F: Future>(mut future: Pin<&mut F>) {
     let is_ready = poll_fn(|cx| Poll::Ready(future.as_mut().poll(cx).is_ready())).await;
     assert!(!is_ready, "it does not wait");
@@ -37,7 +36,7 @@ async fn a_large_record_finds_room_among_many_small_ones() {
         let (producer, is_over) = (producer.clone(), Arc::clone(&is_over));
         others.spawn(async move {
             while !is_over.load(Ordering::Relaxed) {
-                // More than goes into the memory, so that there is always somebody who waits.
+                // Send more than the buffer holds, so that some sender is always waiting.
                 for _ in 0..100 {
                     drop(producer.send(Record::to("t").value(&[0; 100])).await.unwrap());
                 }
@@ -75,17 +74,17 @@ async fn who_gives_up_waiting_for_room_gives_the_next_one_its_turn() {
     while producer.buffered_bytes() > 0 {
         tokio::task::yield_now().await;
     }
-    // It has been woken, and does not look.
+    // The large send has been woken, but is dropped before it is polled again.
     drop(large);
     let behind = tokio::time::timeout(PATIENCE / 2, behind).await.unwrap().unwrap();
     assert_eq!(behind.await.unwrap().offset.unwrap().0, 1);
 }
 
-/// Whenever it is told of an outcome, but for the first time, it waits until it is told of the next one,
-/// or may go.
+/// An interceptor that blocks in each callback except the first, until the next callback starts or the test releases
+/// it.
 struct Talkative {
     told: AtomicUsize,
-    /// How many need not wait any more.
+    /// The number of callbacks that have been released.
     may_go: Mutex<usize>,
     news: Condvar,
 }
@@ -106,7 +105,7 @@ impl ProducerInterceptor for Talkative {
     fn on_acknowledgement(&self, _records: u32, _outcome: Result<&Written, &ProduceError>) {
         let number = self.told.fetch_add(1, Ordering::Relaxed);
         self.let_go(number);
-        // The runtime's clock must not stand still meanwhile.
+        // Use `block_in_place`, so that the runtime's timers keep running.
         tokio::task::block_in_place(|| {
             let waiting = self.may_go.lock().unwrap();
             let waits = |may_go: &mut usize| *may_go <= number;
@@ -132,8 +131,8 @@ async fn a_flush_waits_for_no_later_records() {
     drop(producer.send(Record::to("t").value("1")).await.unwrap());
     let mut flushed = pin!(producer.flush());
     begin(flushed.as_mut()).await;
-    // While the interceptor hears of the first one, the second one waits for its answer in vain: of
-    // that it is told by another thread, and so it is told of something all the time.
+    // While the interceptor blocks on record 1, record 2 times out. Another thread reports that timeout, so a callback
+    // is always in progress.
     drop(producer.send(Record::to("t").value("2")).await.unwrap());
     let ended = tokio::time::timeout(PATIENCE / 2, flushed).await;
     talkative.let_go(usize::MAX);

@@ -1,6 +1,6 @@
-//! Partitions waiting records again after their topic was recreated with another number of partitions.
+//! Repartitions queued records after their topic was recreated with a different partition count.
 //!
-//! Otherwise a key would lie in two partitions, or wait for a partition that no longer exists.
+//! Otherwise one key would end up in two partitions, or records would wait for a partition that no longer exists.
 
 use super::super::batch::{Batch, Content};
 use super::super::error::ProduceError;
@@ -39,14 +39,16 @@ impl<T: Clone> Producer<T> {
             self.unsettled.remove(&batch.key);
             let Some(token) = batch.token.take() else { continue };
             let mut records = batch.range();
-            // The new topic may have a batch that is in doubt, because older requests name topics without their ids.
+            // A batch in doubt may already be in the new topic, because older Produce versions identify topics by name
+            // only.
             if batch.is_in_doubt || self.move_records(from, batch, &token, &mut records).is_err() {
                 self.actions.push(Action::Settle { token, records, outcome: Err(error.clone()) });
             }
         }
     }
 
-    /// Neighbours that get the same partition share a batch. After an error, `left` has the records that were not moved.
+    /// Moves a batch's records to their new partitions. Consecutive records for the same partition share a batch. After
+    /// an error, `left` has the records that were not moved.
     fn move_records(
         &mut self,
         from: Place,

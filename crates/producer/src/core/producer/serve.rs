@@ -1,5 +1,5 @@
-//! Who may send now: partitions are looked at when something happened to them or their time has
-//! come, stand in their leader's list when a batch may go, and are served in turn.
+//! Schedules sending. A partition is checked after an event or when its timer fires. If it has a sendable batch, it
+//! joins its leader's ready queue, which is served round-robin.
 
 use super::super::dispatch::{Dispatch, Outgoing, Sealed};
 use super::super::limits::REQUEST_FRAME_BYTES;
@@ -9,7 +9,7 @@ use headwater_types::BrokerId;
 use std::collections::VecDeque;
 
 impl<T: Clone> Producer<T> {
-    /// Whatever collects records is sent without lingering.
+    /// Makes all open batches sendable without lingering.
     pub(super) fn hurry(&mut self) {
         if self.rules.hurried == self.next_serial {
             return;
@@ -33,8 +33,8 @@ impl<T: Clone> Producer<T> {
         self.agenda.insert((at_ms, place));
     }
 
-    /// Sees what a partition needs: gives up what is too old, lists it where it can be served, and
-    /// notes when to look again.
+    /// Checks a partition: expires old batches, adds it to its leader's ready queue if it can send, and sets its next
+    /// timer.
     pub(super) fn look(&mut self, now_ms: u64, place: Place) {
         self.give_up_old(now_ms, place);
         let Some(partition) = self.topics.partition_mut(place) else { return };
@@ -63,7 +63,7 @@ impl<T: Clone> Producer<T> {
         }
     }
 
-    /// Sends a broker what waits for it, as far as it may have more requests.
+    /// Sends a broker its ready batches, up to the limit on requests in flight.
     pub(super) fn serve(&mut self, now_ms: u64, broker: BrokerId) {
         if self.rules.idempotent && self.identity.is_none() {
             return;
@@ -87,7 +87,7 @@ impl<T: Clone> Producer<T> {
         self.lanes.insert(broker, lane);
     }
 
-    /// One batch of each partition that waits, up to the size of a request.
+    /// Takes one batch from each ready partition, up to the maximum request size.
     pub(super) fn collect(
         &mut self,
         now_ms: u64,
@@ -101,7 +101,7 @@ impl<T: Clone> Producer<T> {
             let Some(topic) = self.topics.get_mut(place.topic) else { continue };
             let (name, topic_id) = (topic.name.clone(), topic.id);
             let Some(partition) = topic.partitions.get_mut(place.partition) else { continue };
-            // It has moved on to another leader's list.
+            // Skip a partition that has moved to another leader's queue.
             if partition.listed_at != Some(broker) {
                 continue;
             }
@@ -142,13 +142,13 @@ impl<T: Clone> Producer<T> {
         }
         batches.sort_by_key(|batch: &Outgoing| batch.place);
         for batch in &batches {
-            // What is behind it may linger.
+            // Set a timer, because the partition's next batch may be lingering.
             self.note_next_look(now_ms, batch.place);
         }
         batches
     }
 
-    /// Asks for metadata and for a producer id where they are needed; says when to try again.
+    /// Requests metadata and a producer id if they are needed. Returns the time of the next attempt.
     pub(super) fn ask(&mut self, now_ms: u64) -> u64 {
         let mut next_ms = u64::MAX;
         if !self.refreshing.under_way && !self.topics.is_empty() {
@@ -161,7 +161,7 @@ impl<T: Clone> Producer<T> {
             };
             if due_ms <= now_ms {
                 let idle_ms = millis(self.config.metadata_max_idle);
-                // A transactional producer keeps the counts of idle topics, because it cannot raise its epoch.
+                // A transactional producer keeps the sequence numbers of idle topics, because it cannot bump its epoch.
                 let names = if self.rules.transactional {
                     self.topics.in_use(now_ms, idle_ms)
                 } else {
@@ -192,7 +192,8 @@ impl<T: Clone> Producer<T> {
         next_ms
     }
 
-    /// Nothing counts anew with an identity that a forgotten partition has counted with.
+    /// Bumps the epoch past `used`, so that a forgotten partition never restarts its sequence with the same id and
+    /// epoch.
     fn outgrow(&mut self, used: Identity) {
         let is_outgrown = |current: &Identity| current.id != used.id || current.epoch > used.epoch;
         if !self.identity.as_ref().is_none_or(is_outgrown) {

@@ -1,5 +1,4 @@
-//! What becomes of batches: written, sent again, split, refused, given up. Each record's outcome is
-//! told once.
+//! Completes, retries, splits, fails or expires batches. Each record's outcome is reported exactly once.
 
 use super::super::batch::Content;
 use super::super::dispatch::Outgoing;
@@ -15,7 +14,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 impl<T: Clone> Producer<T> {
-    /// Carries out what an answer means for a batch.
+    /// Applies a response's verdict to a batch.
     pub(super) fn settle(
         &mut self,
         now_ms: u64,
@@ -28,7 +27,7 @@ impl<T: Clone> Producer<T> {
         let Some(partition) = topic.partitions.get_mut(sent.place.partition) else { return };
         let Some(index) = partition.back(sent.key, content) else { return };
         let Some(batch) = partition.batches.get_mut(index) else { return };
-        // Given up meanwhile: there is nobody to try again for.
+        // A batch without a token was already reported as failed, so it is not retried.
         let untold = batch.token.is_some();
         let (error, refresh, attempt) = match verdict {
             Verdict::Written(written) => {
@@ -47,7 +46,7 @@ impl<T: Clone> Producer<T> {
                 let Some(parts) = parts else {
                     return self.finish(sent.place, index, Err(error));
                 };
-                // The next ones need not be refused as well.
+                // Shrink later batches, so that the broker does not reject them too.
                 topic.batch_bytes = topic.batch_bytes.min(batch.charged_bytes / 2);
                 self.unsettled.remove(&sent.key);
                 self.used_bytes -= batch.charged_bytes;
@@ -87,7 +86,7 @@ impl<T: Clone> Producer<T> {
         self.refresh_wanted |= refresh;
     }
 
-    /// Takes a batch out and tells its outcome.
+    /// Removes a batch and reports its outcome.
     fn finish(&mut self, place: Place, index: usize, outcome: Result<Written, ProduceError>) {
         let Some(partition) = self.topics.partition_mut(place) else { return };
         let Some(batch) = partition.batches.remove(index) else { return };
@@ -97,7 +96,7 @@ impl<T: Clone> Producer<T> {
         if let Some(token) = batch.token {
             self.actions.push(Action::Settle { token, records, outcome });
         }
-        // A compressed batch is not the memory that its records were collected in.
+        // Reuse only uncompressed buffers, because a compressed batch is not in the buffer that collected its records.
         if let Content::Sealed(sealed) = batch.content
             && self.rules.compression.codec == Codec::None
         {
@@ -105,7 +104,7 @@ impl<T: Clone> Producer<T> {
         }
     }
 
-    /// Tells each record that is at fault its own error, and the others theirs.
+    /// Fails a rejected batch. Each record in `at_fault` gets its own error, and the others get `error`.
     fn refuse(
         &mut self,
         place: Place,
@@ -141,8 +140,8 @@ impl<T: Clone> Producer<T> {
         self.finish(place, index, Err(error));
     }
 
-    /// Tells batches that have waited too long. Those with a request stay until it ends, so that
-    /// nothing overtakes them.
+    /// Fails batches that have exceeded the delivery timeout. One that is in flight stays queued until its request
+    /// ends, so that nothing overtakes it.
     pub(super) fn give_up_old(&mut self, now_ms: u64, place: Place) {
         let timeout_ms = self.rules.delivery_timeout_ms;
         let Some(topic) = self.topics.get_mut(place.topic) else { return };
@@ -175,7 +174,7 @@ impl<T: Clone> Producer<T> {
         }
     }
 
-    /// Tells everything that is not settled that it will not be.
+    /// Fails all pending records with `error`, and returns their number.
     pub(super) fn give_up(&mut self, error: &ProduceError) -> u64 {
         let mut given_up = 0;
         for place in self.topics.places() {

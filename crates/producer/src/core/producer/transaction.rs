@@ -1,6 +1,6 @@
 //! The batches of a transaction: its partitions, and its first failure.
 //!
-//! [`Coordinator`](crate::calls::Coordinator) makes the requests around them.
+//! [`Coordinator`](crate::calls::Coordinator) sends the transaction's requests to the coordinators.
 
 use super::super::topics::Place;
 use super::super::{ProduceError, TransactionalConfig};
@@ -10,7 +10,7 @@ use headwater_protocol::wire::Str;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// How a producer speaks to its coordinator.
+/// The version of the transaction protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TransactionProtocol {
     /// The producer adds its partitions itself, and keeps its epoch.
@@ -26,14 +26,14 @@ pub(super) struct Transaction {
     pub protocol: TransactionProtocol,
     /// The error for each further record.
     pub failure: Option<ProduceError>,
-    /// The partitions that have got records.
+    /// The partitions that have records in this transaction.
     partitions: BTreeSet<Place>,
     /// Those that the coordinator has yet to add, oldest first.
     unadded: Vec<Place>,
 }
 
 impl Transaction {
-    /// A partition begins a batch. Returns whether the coordinator has to add the partition first.
+    /// Called when a partition opens a batch. Returns whether the coordinator has to add the partition first.
     pub fn join(&mut self, place: Place) -> bool {
         let is_unadded =
             self.partitions.insert(place) && self.protocol == TransactionProtocol::First;
@@ -71,7 +71,7 @@ impl<T: Clone> Producer<T> {
         self.identity = Some(identity);
     }
 
-    /// Whether the transaction has got a record.
+    /// Whether the transaction contains any record.
     pub fn has_records_in_transaction(&self) -> bool {
         self.transaction.as_ref().is_some_and(|open| !open.partitions.is_empty())
     }
@@ -103,7 +103,7 @@ impl<T: Clone> Producer<T> {
         }
     }
 
-    /// Gives up the records of the transaction, and refuses further ones. The first error stays.
+    /// Fails the transaction's pending records, and rejects further ones. The first error is kept.
     pub fn fail_transaction(&mut self, error: ProduceError) {
         if let Some(transaction) = &mut self.transaction {
             let error = transaction.failure.get_or_insert(error).clone();
@@ -117,12 +117,12 @@ impl<T: Clone> Producer<T> {
         self.transaction.as_ref()?.failure.clone()
     }
 
-    /// Whether no batch waits, and no request with batches is under way.
+    /// Whether no batch is queued and no Produce request is in flight.
     pub fn is_quiet(&self) -> bool {
         self.unsettled.is_empty() && self.lanes.values().all(|lane| lane.requests == 0)
     }
 
-    /// A batch that has failed takes its transaction with it.
+    /// Fails the transaction if one of its batches has failed.
     pub(super) fn note_failed_batches(&mut self) {
         if self.transaction.as_ref().is_none_or(|open| open.failure.is_some()) {
             return;

@@ -1,6 +1,6 @@
-//! Brokers with the part of Kafka's behaviour that a producer depends on: they take the batches that
-//! continue a producer's count, know the last five again, refuse what is too large and what they do
-//! not lead. And a world around one producer in which time passes when a test says so.
+//! Fake brokers with the Kafka behaviour that a producer depends on. They check sequence numbers, detect duplicates of
+//! the last five batches, and reject oversized batches and partitions that they do not lead. `World` connects one
+//! producer to them, on a clock that the test advances.
 
 use crate::core::{
     Accepted, Action, Answer, Dispatch, Identity, Opening, ProduceError, Producer, ProducerConfig,
@@ -23,16 +23,16 @@ use std::collections::{BTreeMap, VecDeque};
 /// The topic of most tests.
 pub const TOPIC: &str = "orders";
 
-/// The last version of Produce that the brokers are asked in.
+/// The Produce version that the tests use.
 pub const VERSION: i16 = 13;
 
-/// What a partition remembers of a producer.
+/// A partition's state for one producer.
 #[derive(Debug)]
 struct Known {
     id: i64,
     epoch: i16,
     next: i32,
-    /// First sequence, records, base offset: the last five.
+    /// The base sequence, record count and base offset of the last five batches.
     last: VecDeque<(i32, i32, i64)>,
 }
 
@@ -50,7 +50,7 @@ pub struct Brokers {
     pub logs: Vec<Log>,
     /// `max.message.bytes`.
     pub batch_bytes_max: usize,
-    /// Answered instead of appending, once each.
+    /// Injected errors. Each is returned once, instead of appending a batch.
     pub errors: VecDeque<ErrorCode>,
     /// Whether the topic was deleted.
     pub deleted: bool,
@@ -76,7 +76,7 @@ impl Brokers {
             let (id, epoch) = (header.producer_id.0, header.producer_epoch.0);
             let (first, count) = (header.base_sequence, header.records_count);
             if log.known.as_ref().is_none_or(|known| known.id != id || known.epoch < epoch) {
-                // Who is not known may begin anywhere; who comes with a new epoch begins at 0.
+                // An unknown producer may start at any sequence number. A new epoch must start at 0.
                 let fresh = log.known.as_ref().is_none_or(|known| known.id != id);
                 if !fresh && first != 0 {
                     return (ErrorCode::OutOfOrderSequenceNumber, -1);
@@ -107,7 +107,7 @@ impl Brokers {
         (ErrorCode::None, base)
     }
 
-    /// Carries a request out.
+    /// Handles a Produce request.
     pub fn produce(&mut self, broker: i32, request: ProduceRequest) -> ProduceResponse {
         let responses = request.topic_data.into_iter().map(|topic| {
             assert_eq!(topic.topic_id, Uuid([7; 16]));
@@ -131,7 +131,7 @@ impl Brokers {
         ProduceResponse { responses: responses.collect(), ..Default::default() }
     }
 
-    /// What Metadata says.
+    /// The cluster as a Metadata response describes it.
     pub fn cluster(&self) -> Cluster {
         let brokers = (1..=3).map(|node_id| MetadataResponseBroker {
             node_id,
@@ -159,7 +159,7 @@ impl Brokers {
     }
 }
 
-/// One producer, its brokers, and what is on the way between them.
+/// One producer, its brokers, and the messages in flight between them.
 pub struct World {
     pub producer: Producer<u64>,
     pub brokers: Brokers,
@@ -168,9 +168,9 @@ pub struct World {
     pub sent: BTreeMap<i32, VecDeque<Dispatch>>,
     /// Answers that have not arrived yet, oldest first.
     pub answers: BTreeMap<i32, VecDeque<(Dispatch, ProduceResponse)>>,
-    /// What each record was told: by token and number.
+    /// The outcome reported for each record, by token and index.
     pub told: BTreeMap<(u64, u32), Result<Written, ProduceError>>,
-    /// The first record of each run of outcomes, to find a record's offset.
+    /// For each record, the index of the first record that shares its outcome. It is needed to compute the offset.
     pub firsts: BTreeMap<(u64, u32), u32>,
     pub next_token: u64,
     pub next_ms: u64,
@@ -202,13 +202,13 @@ impl World {
             next_id: 0,
             obliging: true,
         };
-        // The first record of a topic has it asked about.
+        // The first use of a topic triggers a metadata request.
         assert!(world.producer.partitions(TOPIC).is_none());
         world.turn();
         world
     }
 
-    /// Lets the producer decide until it has nothing more to say.
+    /// Polls the producer and performs its actions until none are left.
     pub fn turn(&mut self) {
         loop {
             let mut actions = Vec::new();
@@ -258,12 +258,12 @@ impl World {
         }
     }
 
-    /// Sends a number to a partition; says under which name its outcome will be found.
+    /// Sends a number to a partition. Returns the key of its outcome in `told`.
     pub fn push(&mut self, partition: i32, number: u64) -> Result<(u64, u32), Refused> {
         self.push_padded(partition, number, 0)
     }
 
-    /// The same with a longer value.
+    /// Like `push`, but pads the value to `width`.
     pub fn push_padded(
         &mut self,
         partition: i32,
@@ -315,7 +315,7 @@ impl World {
         }
     }
 
-    /// A broker cannot be connected to: what waits for it does not leave.
+    /// Simulates a failure to connect: the broker's queued requests fail without being sent.
     pub fn refuse_connections(&mut self, broker: i32) {
         for dispatch in self.sent.remove(&broker).unwrap_or_default() {
             self.producer.answered(self.now_ms, dispatch, Answer::NotSent(broken()));
@@ -323,7 +323,7 @@ impl World {
         }
     }
 
-    /// The producer hears of what has changed in the cluster.
+    /// Gives the producer the current metadata.
     pub fn learn(&mut self) {
         self.producer.learned(self.now_ms, &self.brokers.cluster());
         self.turn();
@@ -334,7 +334,7 @@ impl World {
         self.turn();
     }
 
-    /// Everything works from now on: lets it come to its end.
+    /// Clears all faults and runs until every record has an outcome.
     pub fn heal(&mut self) {
         self.obliging = true;
         self.brokers.errors.clear();
@@ -354,7 +354,7 @@ impl World {
         panic!("it does not come to an end");
     }
 
-    /// The offset that a record was told.
+    /// The offset that was reported for a record.
     pub fn offset(&self, name: (u64, u32)) -> Option<usize> {
         let written = self.told.get(&name)?.as_ref().ok()?;
         let place = written.place(name.1 - self.firsts[&name], 0);
@@ -362,7 +362,7 @@ impl World {
     }
 }
 
-/// How a call fails whose connection broke.
+/// The error of a call whose connection broke.
 pub fn broken() -> CallError {
     CallError::Connection {
         broker: Broker::default(),
@@ -371,7 +371,7 @@ pub fn broken() -> CallError {
     }
 }
 
-/// Settings for tests: nothing is left to chance, and waits are short.
+/// The default settings with a fixed seed.
 pub fn config() -> ProducerConfig {
     ProducerConfig { seed: Some(1), ..ProducerConfig::new("host:9092") }
 }

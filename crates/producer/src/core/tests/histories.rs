@@ -1,6 +1,6 @@
-//! Random histories: records, requests, answers, cuts, moving leaders and errors in any order. At
-//! the end everything heals, and then each record was told its outcome once, what was acknowledged
-//! lies where it was said to lie, nothing is there twice, and the order is kept.
+//! Random histories: records, requests, responses, disconnects, leader changes and errors in any order. After all
+//! faults are cleared, each record must have exactly one outcome, acknowledged records must be at their reported
+//! offsets, and no record may be duplicated or reordered.
 
 use super::brokers::{World, config};
 use crate::core::ProducerConfig;
@@ -84,7 +84,7 @@ proptest! {
         for (number, (partition, name)) in pushed.iter().enumerate() {
             if world.told[name].is_ok() {
                 let records = &world.brokers.logs[*partition].records;
-                // A repeat that the broker has forgotten has no offset.
+                // A duplicate that the broker no longer remembers has no offset.
                 let found = match world.offset(*name) {
                     Some(offset) => records.get(offset).copied(),
                     None => records.iter().copied().find(|&record| record == number as u64),

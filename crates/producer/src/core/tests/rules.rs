@@ -1,4 +1,4 @@
-//! One rule a test.
+//! Each test checks one rule of the core.
 
 use super::brokers::{TOPIC, World, broken, config};
 use crate::core::{Acks, Answer, Opening, ProduceError, ProducerConfig, Record, Refused};
@@ -66,7 +66,7 @@ fn five_requests_are_under_way_and_no_more() {
     }
     assert_eq!(world.sent[&1].len(), 5);
     assert!(world.read(1) && world.hear(1));
-    // The three that had to wait share the next one.
+    // The three records that had to wait share the next request.
     assert_eq!(world.sent[&1].len(), 5);
     world.heal();
     assert_eq!(numbers(&world, 0), (0..10).collect::<Vec<_>>());
@@ -123,7 +123,7 @@ fn a_refused_batch_makes_no_gap_for_those_behind_it() {
     world.heal();
     world.brokers.errors.push_back(ErrorCode::InvalidTimestamp);
     let names: Vec<_> = (1..5).map(|number| world.push(0, number).unwrap()).collect();
-    // The others were out of order when they came: the partition counts anew for them.
+    // The broker rejects the later batches as out of order, so the partition resets its sequence numbers.
     while world.read(1) {}
     world.heal();
     assert_eq!(numbers(&world, 0), [0, 2, 3, 4]);
@@ -209,7 +209,7 @@ fn memory_is_bounded_and_comes_back() {
     }
     assert_eq!(taken, 5);
     assert_eq!(world.push_padded(0, 9, 500), Err(Refused::Full));
-    // Somebody waits: the batch does not linger.
+    // A sender is waiting for memory, so the batch does not linger.
     world.turn();
     assert!(world.read(1) && world.hear(1));
     assert_eq!(world.producer.used_bytes(), 0);
@@ -340,7 +340,7 @@ fn a_record_is_given_up_after_the_delivery_timeout() {
     let error = world.told[&under_way].as_ref().unwrap_err();
     assert!(matches!(error, ProduceError::NotAcknowledged { waited_ms: 120_000, .. }), "{error}");
     assert!(!world.told.contains_key(&later));
-    // It was written all the same, and nobody is told twice.
+    // The expired record is still written, but it gets no second outcome.
     world.heal();
     assert_eq!(numbers(&world, 0), [0, 1]);
     assert_eq!(world.offset(later), Some(1));
@@ -423,7 +423,7 @@ fn a_partition_that_its_broker_keeps_waiting_gets_no_records_while_another_is_be
         assert!(world.read(2) && world.hear(2), "only broker 1 is silent");
         world.wait(silent_ms);
         for number in 1..50 {
-            // Each fills a batch, and then another partition may get its turn.
+            // Each record fills a batch, so the sticky partitioner may switch after each.
             let value = format!("{number:250}");
             let opening = || Opening { token: 100 + number, now_ms: world.now_ms };
             world.producer.push(&Record::to(TOPIC).value(&value), 5, opening).unwrap();

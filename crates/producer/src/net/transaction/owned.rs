@@ -26,10 +26,10 @@ impl TransactionalProducer {
 }
 
 impl OwnedTransaction {
-    /// Hands a record over if that needs no waiting.
+    /// Queues a record if that is possible without waiting.
     ///
     /// # Errors
-    /// The record was not taken.
+    /// The record was not accepted.
     pub fn try_send(&mut self, record: Record<'_>) -> Result<Delivery, TrySendError> {
         if !self.has_turn {
             self.open()?;
@@ -41,10 +41,10 @@ impl OwnedTransaction {
         self.producer.producer.try_send(record)
     }
 
-    /// See [`Transaction::send`]. Cancel-safe: dropped before it ends, the record was not taken.
+    /// See [`Transaction::send`]. Cancel-safe: if dropped early, the record is not accepted.
     ///
     /// # Errors
-    /// The same.
+    /// As `Transaction::send`.
     pub async fn send(&mut self, record: Record<'_>) -> Result<Delivery, ProduceError> {
         self.take_turn().await?;
         self.producer.producer.send(record).await
@@ -53,7 +53,7 @@ impl OwnedTransaction {
     /// See [`Transaction::commit_offsets`]. If the future is dropped, the offsets may be added.
     ///
     /// # Errors
-    /// The same.
+    /// As `Transaction::commit_offsets`.
     pub async fn commit_offsets(
         &mut self,
         member: &GroupMember,
@@ -67,7 +67,7 @@ impl OwnedTransaction {
     /// See [`Transaction::commit`]. If the future is dropped after its first poll, the commit goes on.
     ///
     /// # Errors
-    /// The same. After [`ProduceError::CommitInDoubt`] create a new producer.
+    /// As `Transaction::commit`. After [`ProduceError::CommitInDoubt`], create a new producer.
     pub async fn commit(&mut self) -> Result<(), ProduceError> {
         self.end()?.commit().await
     }
@@ -75,12 +75,12 @@ impl OwnedTransaction {
     /// See [`Transaction::abort`]. If the future is dropped after its first poll, the abort goes on.
     ///
     /// # Errors
-    /// The same.
+    /// As `Transaction::abort`.
     pub async fn abort(&mut self) -> Result<(), ProduceError> {
         self.end()?.abort().await
     }
 
-    /// The producer beneath.
+    /// The underlying producer.
     pub fn producer(&self) -> &TransactionalProducer {
         &self.producer
     }

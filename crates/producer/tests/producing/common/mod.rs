@@ -1,4 +1,4 @@
-//! What the tests against brokers share: a reader of partitions, and a network without brokers.
+//! Shared test helpers: a partition reader, and a network without brokers.
 
 #![allow(dead_code, reason = "each test file uses a part of it")]
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of tests")]
@@ -48,7 +48,7 @@ pub async fn records(bootstrap: &str, topic: &str, partition: i32, count: usize)
             let batch = batch.validate().unwrap();
             records.extend(batch.records(1 << 24).unwrap().into_iter().map(Result::unwrap));
         }
-        // With durability=fsync the end moves a moment after acks=1 was answered.
+        // With durability=fsync, the high watermark advances shortly after the acks=1 response.
         if records.len() >= count && i64::try_from(records.len()).unwrap() >= answer.high_watermark
         {
             return records;
@@ -62,7 +62,7 @@ pub async fn values(bootstrap: &str, topic: &str, partition: i32, count: usize) 
     records(bootstrap, topic, partition, count).await.into_iter().map(text).collect()
 }
 
-/// A network in which nobody listens.
+/// A transport that refuses every connection.
 pub struct Refusing;
 
 impl Transport for Refusing {

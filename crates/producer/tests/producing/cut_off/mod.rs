@@ -97,7 +97,7 @@ fn answer(id: i32, asked: &Asked, error_code: i16) -> Reply {
     }
 }
 
-/// Writes one record, and gives its offset. Only one request may time out on the way.
+/// Writes one record and returns its offset. At most one request may time out.
 async fn write(bootstrap: &str, brokers: Box<Memory>) -> i64 {
     let (config, began) = (ProducerConfig::new(bootstrap), Instant::now());
     let patience = config.request_timeout + Duration::from_secs(5);
@@ -152,7 +152,7 @@ async fn an_admin_client_reaches_the_controller_through_another_broker() {
                     admin.create_topics(CreateTopics { topics, ..Default::default() }).await;
                 created.into_values().next().unwrap().map(drop).map_err(|error| error.error_code())
             };
-            // The client does not repeat a change that the broker calls timed out.
+            // The client does not retry a change after the broker returns REQUEST_TIMED_OUT.
             assert_eq!(create().await, code.map_or(Ok(()), |code| Err(Some(code))));
             assert_eq!(create().await, Ok(()));
         }
