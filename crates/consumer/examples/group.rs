@@ -1,4 +1,4 @@
-//! Members of a group share a topic: start this several times and watch partitions go around.
+//! Members of a group share a topic. Start this several times and watch the partitions rebalance.
 //!
 //! ```text
 //! cargo run -p headwater-consumer --example group -- localhost:9092 orders billing
@@ -41,7 +41,7 @@ pub(crate) async fn consume(
     consumer.on_rebalance(Told);
     consumer.subscribe([topic])?;
     loop {
-        // Asking for more says that the last batch is done: it is committed by itself then.
+        // Polling again marks the previous batch as processed, so that it can be auto-committed.
         let batch = consumer.poll_batch().await?;
         println!("{} records of {}", batch.len(), batch.source());
     }

@@ -39,7 +39,7 @@ pub(crate) async fn run(bootstrap: &str) -> Result<Vec<u32>, Box<dyn Error>> {
         producer.send(Record::to("images").value(job)).await?.await?;
     }
 
-    // A new share group starts at the end of its topics, unless it is told otherwise.
+    // By default, a new share group starts at the end of its topics.
     let group = ConfigResource { kind: ConfigResourceKind::Group, name: "resizers".to_owned() };
     let earliest = ConfigChange {
         name: "share.auto.offset.reset".to_owned(),

@@ -37,7 +37,7 @@ pub(crate) async fn aggregate(bootstrap: &str, every: Duration) -> Result<(), Bo
     let mut printing = tokio::time::interval(every);
     loop {
         tokio::select! {
-            // Loses nothing when it is printing's turn.
+            // `poll_batch` is cancel-safe, so no record is lost when the timer fires first.
             batch = consumer.poll_batch() => batch?.iter().for_each(|record| counts.add(record)),
             _ = printing.tick() => {
                 counts.print();
@@ -70,13 +70,13 @@ impl Counts {
 
 /// Each line is counted by one member, however often partitions change hands.
 impl RebalanceListener for Counts {
-    /// The next member goes on behind what was printed here.
+    /// Print and commit, so that the next owner resumes after the printed lines.
     fn revoked(&mut self, consumer: &ConsumerHandle, _: &[TopicPartition]) {
         self.print();
         consumer.commit().in_background();
     }
 
-    /// Others have counted these lines again already.
+    /// Discard the counts, because other members read these lines again.
     fn lost(&mut self, _: &ConsumerHandle, _: &[TopicPartition]) {
         self.take();
     }

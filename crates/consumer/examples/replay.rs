@@ -1,4 +1,4 @@
-//! Reads a topic again from a moment on, up to what is its end now, and stops.
+//! Replays a topic from a timestamp up to its current end, then stops.
 //!
 //! ```text
 //! cargo run -p headwater-consumer --example replay -- localhost:9092 orders 1760000000000
@@ -26,7 +26,7 @@ pub(crate) async fn replay(
 ) -> Result<u64, Box<dyn Error>> {
     let mut consumer = Consumer::new(ConsumerConfig::new(bootstrap)?)?;
     let partitions = consumer.partitions(topic).await?;
-    // Partitions without a record that is so young begin at their end.
+    // A partition without a record at or after this timestamp starts at its end.
     consumer.assign(partitions.into_iter().map(|at| (at, StartAt::Timestamp(since))));
     let mut count = 0;
     let mut records = consumer.until_end().await?;

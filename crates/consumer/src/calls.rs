@@ -1,5 +1,5 @@
-//! The way from a [`Call`] to its [`Outcome`], for whatever opens connections: tokio's shell and the
-//! simulation both send what the core asks for through here.
+//! Performs a [`Call`] and returns its [`Outcome`], over any kind of connection. Both the tokio shell and the
+//! simulation send the core's requests through here.
 
 use crate::core::{Call, Farewell, GroupAnswer, GroupCall, Outcome};
 use headwater_client::calls::{Brokers, Link, connection, connection_to, refresh, run};
@@ -18,17 +18,18 @@ use std::time::Duration;
 
 /// The first version of Fetch that names topics by id.
 const FETCH_BY_ID_FROM: i16 = 13;
-/// The first version of Fetch that tells where logs part.
+/// The first version of Fetch that reports a diverging epoch.
 const FETCH_EPOCH_FROM: i16 = 12;
 /// The first version of the heartbeat in which members make their ids themselves (KIP-1082).
 const HEARTBEAT_FROM: i16 = 1;
 
-/// Connections by what may hold them up: brokers answer in order, and a long poll takes its time.
+/// Separate connections for each kind of request. Brokers respond in order, so a long poll would block the requests
+/// after it.
 #[derive(Clone, Debug)]
 pub struct Lanes<B> {
-    /// For what is answered at once.
+    /// For requests that are answered at once.
     pub plain: B,
-    /// For records.
+    /// For Fetch requests.
     pub fetching: B,
     /// For the group's coordinator.
     pub group: B,
@@ -36,7 +37,7 @@ pub struct Lanes<B> {
     pub group_id: Option<Arc<str>>,
 }
 
-/// Carries a call out.
+/// Sends a call and waits for its outcome.
 pub async fn carry_out<B: Brokers>(lanes: Lanes<B>, call: Call) -> Outcome {
     match call {
         Call::Refresh(topics) => Outcome::Refreshed(refresh(&lanes.plain, &topics).await),

@@ -58,7 +58,7 @@ pub use headwater_types::ErrorCode;
 #[cfg(feature = "net")]
 pub use net::*;
 
-/// A program that depends on this crate alone can name whatever it gets from here.
+/// All types in this crate's API can be named without depending on another crate.
 ///
 /// ```
 /// use headwater_consumer::{ConsumerError, ErrorCode};
@@ -85,7 +85,7 @@ pub use net::*;
 #[cfg(doctest)]
 struct Named;
 
-/// The guide shows both clients; the producer is at hand for tests.
+/// Compiles the guide's examples. They use both clients, and the producer is available in tests.
 #[cfg(all(doctest, feature = "net"))]
 #[doc = include_str!("../manual/from-rdkafka.md")]
 struct FromRdkafka;

@@ -23,7 +23,7 @@ fn config(bootstrap: &str, group: &str, protocol: GroupProtocol) -> ConsumerConf
     config.offset_reset(OffsetReset::Earliest)
 }
 
-/// Who has what, as far as the members know: never does a partition have two owners.
+/// Tracks the partitions that the members own, and asserts that no partition ever has two owners.
 #[derive(Clone, Default)]
 struct Owners(Arc<Mutex<BTreeSet<TopicPartition>>>);
 
@@ -41,7 +41,7 @@ impl RebalanceListener for Owners {
     }
 }
 
-/// Members come and go while records are written; each is read, and in order.
+/// Members join and leave while records are written. Every record is read, in order.
 async fn members_come_and_go(
     bootstrap: &str,
     topic: &str,
@@ -73,8 +73,8 @@ async fn members_come_and_go(
                 }
             }
             match consumer.close().await {
-                // A connection broke while the member committed what it had to give up. The next owner
-                // reads that again and commits it.
+                // A connection broke while the member committed its revoked partitions. The next owner reads those
+                // records again and commits them.
                 Ok(()) | Err(ConsumerError::Rebalanced) => {}
                 Err(error) => panic!("{error}"),
             }
@@ -111,7 +111,7 @@ async fn members_come_and_go(
     assert_eq!(offsets.collect::<Vec<_>>(), vec![EACH as i64; PARTITIONS as usize]);
 }
 
-/// Keeps the thread as a computation does, but leaves the processor to others.
+/// Blocks the thread like a long computation, but without using the CPU.
 fn block_for(duration: Duration) {
     let begun = Instant::now();
     while let Some(left) = duration.checked_sub(begun.elapsed()) {
@@ -119,8 +119,8 @@ fn block_for(duration: Duration) {
     }
 }
 
-/// An application that computes for longer than its session, and says so to the runtime, stays a
-/// member: another thread sends its heartbeats.
+/// An application that computes in `block_in_place` for longer than its session timeout stays a member, because another
+/// thread sends its heartbeats.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn long_work_does_not_end_the_membership() {
     let settings = ServerConfig::embedded().set("group.initial.rebalance.delay.ms", "0");
@@ -151,7 +151,7 @@ async fn long_work_does_not_end_the_membership() {
     soon(work).await.unwrap();
 }
 
-/// Reads from where somebody else has kept the offsets, and commits by hand.
+/// A listener that seeks to externally stored offsets, and commits manually.
 struct ByHand {
     start: Option<i64>,
     assigned: watch::Sender<usize>,
@@ -171,7 +171,7 @@ impl RebalanceListener for ByHand {
     }
 }
 
-/// What a listener does with the consumer counts before the next record, and before the next member.
+/// A listener's seek takes effect before the next record, and its commit before the next member gets the partition.
 async fn listeners_seek_and_commit(bootstrap: &str, protocol: GroupProtocol, topic: &str) {
     let client = client(bootstrap);
     create(&client, topic, 2).await;
@@ -250,10 +250,10 @@ async fn with_our_broker() {
 }
 
 async fn groups_of_both_protocols(bootstrap: &str) {
-    // Shown when the test fails; the other test may have begun it already.
+    // The log is shown when the test fails. The other test may have installed the subscriber already.
     let log = tracing_subscriber::fmt().with_max_level(tracing::Level::TRACE).with_test_writer();
     let _ = log.try_init();
-    // A broker that runs already may know names of earlier runs.
+    // Use unique names, because a broker that was already running may have topics and groups from earlier runs.
     let run = std::process::id();
     let by_coordinator = config(bootstrap, &format!("g0-{run}"), GroupProtocol::Consumer);
     members_come_and_go(bootstrap, &format!("t0-{run}"), by_coordinator, u64::MAX).await;
@@ -266,11 +266,11 @@ async fn groups_of_both_protocols(bootstrap: &str) {
     for protocol in [GroupProtocol::Consumer, GroupProtocol::Classic] {
         let name = format!("brittle-{protocol:?}-{run}");
         let mut config = config(bootstrap, &name, protocol);
-        // An answer must fit into a connection's life: one batch at a time.
+        // Fetch one batch at a time, so that a response fits into the connection's byte limit.
         config.settings.fetch_max_bytes = 1;
         let group = config.settings.group.as_mut().unwrap();
         group.assignors = vec![Assignor::CooperativeSticky];
-        // A member whose first answer was lost is waited for that long.
+        // The group waits one session timeout for a member whose first response was lost.
         (group.session_timeout_ms, group.heartbeat_interval_ms) = (6_000, 200);
         members_come_and_go(bootstrap, &name, config, 3_500).await;
     }

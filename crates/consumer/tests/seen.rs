@@ -1,5 +1,4 @@
-//! What a program sees of its consumer: interceptors, figures, spans; and the consumer without a
-//! runtime.
+//! Tests of the consumer's interceptors, metrics and spans, and of the blocking consumer.
 
 #![allow(clippy::unwrap_used, clippy::panic, clippy::indexing_slicing)]
 
@@ -72,8 +71,7 @@ struct Silent(PhantomData<Cell<u8>>);
 
 impl RebalanceListener for Silent {}
 
-/// Compiles: whatever a consumer is waited for with may go to another thread, also where the listener
-/// must not be shared.
+/// A compile-time check that all futures and streams of a consumer are `Send`, even if its listener is not `Sync`.
 #[tokio::test]
 async fn everything_that_is_awaited_may_be_spawned() {
     fn may_be_spawned<T: Send>(_: T) {}
@@ -199,7 +197,7 @@ fn a_program_without_a_runtime_reads_and_commits() {
     runtime.block_on(broker.shutdown()).unwrap();
 }
 
-/// Does what synchronous clients of databases do: it waits in a runtime of its own.
+/// Blocks on its own runtime, as synchronous database clients do.
 fn wait_as_databases_do() {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(tokio::task::yield_now());

@@ -1,4 +1,4 @@
-//! What the consumer asks of its shell, what it gets back, and what it has for the application.
+//! The core's interface: calls for the shell, their outcomes, and results for the application.
 
 use super::error::ConsumerError;
 use super::fetched::Fetched;
@@ -11,82 +11,83 @@ use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 
-/// Something to ask the cluster. Any number may be under way at a time.
+/// A request to the cluster. Any number may be in flight at a time.
 #[derive(Debug)]
 pub enum Call {
-    /// Metadata.
+    /// Refreshes the metadata.
     Refresh(MetadataRequestFor),
-    /// Records of one broker; its answer may take `fetch.max.wait.ms`.
+    /// Fetches records from one broker. The response may take `fetch.max.wait.ms`.
     Fetch {
         /// The broker.
         broker: BrokerId,
         /// The request.
         request: FetchRequest,
     },
-    /// Places in logs.
+    /// Looks up offsets in the partitions' logs.
     ListOffsets {
-        /// To be handed back.
+        /// An id that the shell returns with the outcome.
         ticket: u64,
-        /// What is asked.
+        /// The request.
         call: ListOffsets,
     },
     /// Offsets that the group has committed.
     FetchOffsets {
-        /// To be handed back.
+        /// An id that the shell returns with the outcome.
         ticket: u64,
-        /// What is asked.
+        /// The request.
         call: FetchOffsets,
     },
     /// Offsets to be committed.
     Commit(CommitOffsets),
     /// A request to the group's coordinator.
     Group {
-        /// To be handed back.
+        /// The member's serial number, which the shell returns with the outcome.
         member: u64,
         /// The request.
         call: GroupCall,
     },
 }
 
-/// What came of a [`Call`].
+/// The outcome of a [`Call`].
 #[derive(Debug)]
 pub enum Outcome {
-    /// Of [`Call::Refresh`].
+    /// The outcome of [`Call::Refresh`].
     Refreshed(Result<(), CallError>),
-    /// Of [`Call::Fetch`].
+    /// The outcome of [`Call::Fetch`].
     Fetched(BrokerId, Result<FetchResponse, CallError>),
-    /// Of [`Call::ListOffsets`].
+    /// The outcome of [`Call::ListOffsets`].
     ListedOffsets(u64, BTreeMap<PartitionKey, Result<ListedOffset, AdminError>>),
-    /// Of [`Call::FetchOffsets`].
+    /// The outcome of [`Call::FetchOffsets`].
     FetchedOffsets(u64, BTreeMap<PartitionKey, Result<Option<CommittedOffset>, AdminError>>),
-    /// Of [`Call::Commit`].
+    /// The outcome of [`Call::Commit`].
     Committed(BTreeMap<PartitionKey, Result<(), AdminError>>),
-    /// Of [`Call::Group`].
+    /// The outcome of [`Call::Group`].
     Group(u64, Result<GroupAnswer, CallError>),
 }
 
-/// What the shell does next.
+/// The shell's next action.
 #[derive(Debug)]
 pub enum Action {
-    /// Begin this, and ask again.
+    /// Start this call, then poll again.
     Call(Call),
-    /// A partition has a newer leader than the cluster's picture says.
+    /// A partition has a newer leader than the cached metadata shows.
     Learn(LeaderHint),
-    /// Nothing before that time, unless an answer comes or the application does something.
+    /// Wait until the deadline, a response, or a call from the application.
     Wait {
-        /// On the clock of `now_ms`.
+        /// The deadline, on the clock of `now_ms`.
         until_ms: u64,
     },
     /// The consumer was closed and has left.
     Finished,
 }
 
-/// What there is for the application.
+/// The next result for the application.
 #[derive(Debug)]
 pub enum Next {
-    /// Records, to be read with [`Fetched::take`] and brought back with [`Consumer::read`](super::Consumer::read).
+    /// Fetched records. Read them with [`Fetched::take`], then return them through
+    /// [`Consumer::read`](super::Consumer::read).
     Records(BrokerId, Box<Fetched>),
-    /// Partitions came or go; [`Consumer::heard`](super::Consumer::heard) must follow.
+    /// The assignment is changing. The caller must confirm with [`Consumer::heard`](super::Consumer::heard).
     Rebalance(Rebalance),
     /// Something went wrong; the next call may go on with other partitions.
     Error(ConsumerError),

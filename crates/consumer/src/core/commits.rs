@@ -1,8 +1,7 @@
-//! Offsets on their way to the group, in the order in which they were committed.
+//! The queue of offset commits, in the order in which they were made.
 //!
-//! One request is under way at a time; what comes meanwhile goes together in the next one, so that
-//! a later commit never loses to an earlier one and a busy application does not flood the
-//! coordinator.
+//! One request is in flight at a time, and commits made meanwhile are merged into the next one. So an earlier commit
+//! never overwrites a later one, and a busy application does not flood the coordinator.
 
 use super::error::ConsumerError;
 use super::limits::{COMMIT_ATTEMPTS_MAX, COMMITS_MAX};
@@ -13,15 +12,15 @@ use headwater_client::core::{AdminError, Backoff};
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Names a commit that somebody waits for.
+/// Identifies a commit, so that its caller can wait for the result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct CommitId(u64);
 
-/// A moment in the order of commits.
+/// A position in the sequence of commits.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Moment(u64);
 
-/// What a commit came to.
+/// A commit's id and result.
 pub type Committed = (CommitId, Result<(), ConsumerError>);
 
 /// Offsets by partition.
@@ -31,7 +30,7 @@ pub(super) type Offsets = BTreeMap<PartitionKey, CommittedOffset>;
 struct Commit {
     id: CommitId,
     offsets: Offsets,
-    /// Some of its partitions went to others before it was sent.
+    /// Some of its partitions were revoked before it was sent.
     is_late: bool,
 }
 
@@ -50,9 +49,9 @@ pub(super) struct Commits {
     backoff: Backoff,
     waiting: VecDeque<Commit>,
     under_way: Vec<Commit>,
-    /// The partitions went to others while the request was under way: it is not sent again.
+    /// The assignment was lost while the request was in flight, so it is not retried.
     lost: bool,
-    /// These went to others while it was: they are left out if it is sent again.
+    /// Partitions that were revoked while the request was in flight. A retry omits them.
     given_up: BTreeSet<PartitionKey>,
     resume_ms: u64,
     done: Vec<Committed>,
@@ -74,7 +73,7 @@ impl Commits {
         }
     }
 
-    /// Takes offsets to be committed; what comes of it is told by [`Commits::take_done`].
+    /// Queues offsets to be committed. [`Commits::take_done`] returns the result later.
     pub(super) fn push(&mut self, offsets: Offsets) -> Result<CommitId, ConsumerError> {
         if self.group.is_none() {
             return Err(ConsumerError::NoGroup);
@@ -86,13 +85,13 @@ impl Commits {
         if offsets.is_empty() && self.is_idle() {
             self.done.push((id, Ok(())));
         } else {
-            // Even an empty one waits for those before it.
+            // Even an empty commit waits for the earlier ones.
             self.waiting.push_back(Commit { id, offsets, is_late: false });
         }
         Ok(id)
     }
 
-    /// Takes a commit of work on partitions that others have by now.
+    /// Registers a commit that fails at once, because its partitions now belong to other members.
     pub(super) fn push_lost(&mut self) -> CommitId {
         let id = self.name();
         self.done.push((id, Err(ConsumerError::Rebalanced)));
@@ -123,15 +122,15 @@ impl Commits {
         Some(CommitOffsets { group, identity: identity.clone(), offsets })
     }
 
-    /// The request of [`Commits::next`] came to this. Gives what the group has stored.
+    /// Handles the outcome of the request from [`Commits::next`]. Returns the offsets that the coordinator has stored.
     pub(super) fn answered(
         &mut self,
         now_ms: u64,
         outcomes: BTreeMap<PartitionKey, Result<(), AdminError>>,
     ) -> Vec<(PartitionKey, i64)> {
-        // The member's epoch has moved on while the request was under way, or the group waits for
-        // its leader: a classic group refuses commits between a member's JoinGroup and its SyncGroup.
-        // Both pass, so the commit is retried, also while the consumer is being closed.
+        // The member's epoch changed while the request was in flight, or the group is waiting for its leader: a classic
+        // group rejects commits between a member's JoinGroup and its SyncGroup. Both are transient, so retry the
+        // commit, even while the consumer is closing.
         let is_early = outcomes.values().any(|outcome| {
             let code = outcome.as_ref().err().and_then(AdminError::error_code);
             matches!(code, Some(ErrorCode::StaleMemberEpoch | ErrorCode::RebalanceInProgress))
@@ -159,21 +158,21 @@ impl Commits {
         stored.into_iter().collect()
     }
 
-    /// The partitions went to others: what waits for them must not be committed by a later
-    /// membership, which would take the others back to where this one was.
+    /// Fails the queued commits after the assignment was lost. Sending them after a rejoin would rewind the new owners'
+    /// offsets.
     pub(super) fn lose(&mut self) {
         let waiting = std::mem::take(&mut self.waiting).into_iter();
         self.done.extend(waiting.map(|commit| (commit.id, Err(ConsumerError::Rebalanced))));
         self.lost = !self.under_way.is_empty();
     }
 
-    /// Whether a request of a lost membership is still under way.
+    /// Whether a commit request from before the loss of the assignment is still in flight.
     pub(super) fn has_lost_under_way(&self) -> bool {
         self.lost
     }
 
-    /// These partitions were given up. What was to be committed of them after that must not be, by a later
-    /// generation of the same member: others read on from before it.
+    /// Removes revoked partitions from the pending commits. A later generation of this member must not commit them,
+    /// because the new owners resume from an earlier offset.
     pub(super) fn give_up(&mut self, gone: &[TopicPartition]) {
         let gone: BTreeSet<PartitionKey> = gone.iter().map(TopicPartition::key).collect();
         self.waiting.iter_mut().for_each(|commit| commit.give_up(&gone));
@@ -182,28 +181,29 @@ impl Commits {
         }
     }
 
-    /// This moment: behind all commits so far.
+    /// The position after all commits so far.
     pub(super) fn now(&self) -> Moment {
         Moment(self.next_id)
     }
 
-    /// Whether every commit before that moment is settled. A busy application always has later ones.
+    /// Whether every commit before `moment` has completed. Later ones are ignored, because a busy application always
+    /// has some pending.
     pub(super) fn is_settled(&self, moment: Moment) -> bool {
         let oldest = self.under_way.first().or(self.waiting.front());
         oldest.is_none_or(|commit| commit.id.0 >= moment.0)
     }
 
-    /// Whether nothing waits and nothing is under way.
+    /// Whether no commit is queued or in flight.
     pub(super) fn is_idle(&self) -> bool {
         self.waiting.is_empty() && self.under_way.is_empty()
     }
 
-    /// When the next request may be sent, if one waits for that.
+    /// The earliest time for the next request, if commits are queued and none is in flight.
     pub(super) fn resume_ms(&self) -> Option<u64> {
         (self.under_way.is_empty() && !self.waiting.is_empty()).then_some(self.resume_ms)
     }
 
-    /// What commits came to since the last call.
+    /// The results of the commits that have completed since the last call.
     pub(super) fn take_done(&mut self) -> Vec<Committed> {
         std::mem::take(&mut self.done)
     }
@@ -326,7 +326,7 @@ mod tests {
         let second = commits.push(offsets(&[(0, 2), (1, 5)])).unwrap();
         let third = commits.push(offsets(&[(1, 6)])).unwrap();
         commits.give_up(&[TopicPartition::new("t", 0)]);
-        // It comes too early, and would be sent again.
+        // This error makes the consumer retry the first commit.
         commits.answered(0, refused(ErrorCode::StaleMemberEpoch));
         let resume_ms = commits.resume_ms().unwrap();
         let next = commits.next(resume_ms, &Identity::default()).unwrap();

@@ -1,11 +1,10 @@
-//! The consumer as one state machine: what the application wants and what brokers answer go in,
-//! calls to brokers, records and news of the group come out.
+//! The consumer as one state machine. Application calls and broker responses go in; requests, records and rebalance
+//! events come out.
 //!
-//! Two sides use it. The shell's task asks [`Consumer::poll`] what to do until it says to wait, and
-//! hands back what came of each call ([`Consumer::answered`]). The application's side asks for
-//! records ([`Consumer::take_next`]), in `application`. When the application comes for more, it has done
-//! with what it got before: only then are offsets committed by themselves and partitions given up to
-//! other members.
+//! It has two users. The shell's task calls [`Consumer::poll`] until that says to wait, and passes each call's outcome
+//! to [`Consumer::answered`]. The application takes records with [`Consumer::take_next`], in `application`. Polling
+//! again means that it has processed the previous records. Only then are their offsets auto-committed and revoked
+//! partitions released to other members.
 
 use super::action::{Action, Call, Outcome};
 use super::commits::{Commits, Committed, Moment, Offsets};
@@ -27,13 +26,13 @@ use std::collections::{BTreeSet, VecDeque};
 
 mod application;
 
-/// Where partitions come from.
+/// How the consumer gets its partitions.
 #[derive(Debug)]
 enum Source {
     Nowhere,
-    /// The application names them.
+    /// The application assigns them manually.
     Assigned,
-    /// The group shares them. There is no member while the application does not come for records.
+    /// The group assigns them. `member` is `None` while the application is not polling.
     Group {
         topics: Topics,
         member: Option<Box<dyn Member>>,
@@ -43,7 +42,7 @@ enum Source {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Closing {
     No,
-    /// The last commits are on their way; from the first look on there is a limit.
+    /// The final commits are pending. The first poll in this state sets the deadline.
     Committing {
         until_ms: Option<u64>,
     },
@@ -51,21 +50,21 @@ enum Closing {
     Finished,
 }
 
-/// A member that leaves as soon as its offsets are there: without it they would be refused.
+/// A member that leaves once its commits have completed. The coordinator would reject them after it has left.
 #[derive(Debug)]
 struct Parting {
-    /// `None` for one that the group does not know: it has nothing to say any more.
+    /// `None` if the group does not know the member, which then cannot commit.
     identity: Option<Identity>,
-    /// Its last commits come before that.
+    /// The member leaves once all commits before this position have completed.
     after: Moment,
-    /// `None` for a member that is expected back.
+    /// The request to leave the group. `None` for a member that is expected back.
     farewell: Option<Call>,
-    /// The member's first heartbeat, until it is answered. The coordinator could hear of the farewell first,
-    /// and would keep a member that nobody runs until its session has timed out.
+    /// Set until the member's first heartbeat is answered. Otherwise the coordinator could see the leave request first,
+    /// and keep a dead member until its session times out.
     joining: Option<u64>,
 }
 
-/// Up to where the application has a partition's records.
+/// The position up to which a partition's records were delivered to the application.
 #[derive(Debug)]
 struct Given {
     source: TopicPartition,
@@ -78,16 +77,16 @@ struct Given {
 pub struct Consumer {
     settings: Settings,
     source: Source,
-    /// Counts members: an answer to an earlier one is nobody's.
+    /// The current member's serial number, used to ignore responses for earlier members.
     member: u64,
     /// The member before this one, until it has left.
     parting: Option<Parting>,
-    /// The farewell that is not answered yet.
+    /// The serial number of the leave request that has no response yet.
     farewell: Option<u64>,
-    /// Why the group's coordinator does not serve it, as of the member's last answer.
+    /// Why the coordinator is not serving this member, according to its last response.
     unserved: Option<ConsumerError>,
     ownership: Ownership,
-    /// The commits before that must be settled before partitions are given up.
+    /// Commits before this position must complete before revoked partitions are released.
     letting_go: Moment,
     /// How often the group has changed the consumer's partitions.
     rebalances: u64,
@@ -99,9 +98,9 @@ pub struct Consumer {
     missing: Missing,
     calls: VecDeque<Call>,
     hints: VecDeque<LeaderHint>,
-    /// Given out and not yet known to be done with.
+    /// Records that were delivered to the application, but may not be processed yet.
     given: Vec<Given>,
-    /// Since when the application has not come for records; `None` while it waits for some.
+    /// When the application last stopped polling; `None` while it is waiting for records.
     away_since_ms: Option<u64>,
     closing: Closing,
 }
@@ -139,7 +138,7 @@ impl Consumer {
 
     // ---- The shell's side ----
 
-    /// What to do now. Ask again until it says to wait.
+    /// Returns the next action. Call it again until it says to wait.
     pub fn poll(&mut self, now_ms: u64, cluster: &Cluster) -> Action {
         if let Some(hint) = self.hints.pop_front() {
             return Action::Learn(hint);
@@ -150,7 +149,7 @@ impl Consumer {
         }
         self.refreshing.look_at(cluster);
         if self.refreshing.is_to_be_found() {
-            // Whatever else is asked first tries for long and in silence.
+            // Request metadata first, because any other call would retry for a long time without reporting an error.
             self.want_everything_again();
         }
         self.look_for_topics(cluster);
@@ -204,7 +203,7 @@ impl Consumer {
         Action::Wait { until_ms: until_ms.max(now_ms + 1) }
     }
 
-    /// What came of a call.
+    /// Handles the outcome of a call.
     pub fn answered(&mut self, now_ms: u64, outcome: Outcome) {
         let again_ms = now_ms.saturating_add(self.settings.backoff.max_ms);
         let errors = match outcome {
@@ -249,27 +248,28 @@ impl Consumer {
                 } else if let Some(parting) = &mut self.parting
                     && parting.joining == Some(member)
                 {
-                    // The coordinator may know the member also if its answer was lost.
+                    // Leave regardless of the outcome: the coordinator may know the member even if the response was
+                    // lost.
                     parting.joining = None;
                 }
                 Vec::new()
             }
         };
         for error in errors {
-            // It is tried again until it succeeds.
+            // Report only fatal errors. The lookup is retried until it succeeds.
             if error.disposition() == Disposition::Fatal {
                 self.fetcher.tell(error);
             }
         }
     }
 
-    /// What became of commits since the last call.
+    /// The results of the commits that have completed since the last call.
     pub fn take_committed(&mut self) -> Vec<Committed> {
         self.commits.take_done()
     }
 
-    /// Topics that the application wants and the cluster does not have, each said once. They are read
-    /// when they come.
+    /// Topics that the application wants but that do not exist, each reported once. They are consumed once they are
+    /// created.
     pub fn take_unknown_topics(&mut self) -> Vec<String> {
         self.missing.take_unknown()
     }
@@ -285,16 +285,16 @@ impl Consumer {
         self.ownership.has_news() || self.fetcher.has_something()
     }
 
-    // ---- What both lead to ----
+    // ---- Shared by both sides ----
 
     fn poll_closing(&mut self, now_ms: u64, cluster: &Cluster) -> Action {
         if let Closing::Committing { until_ms } = &mut self.closing {
             let limit_ms = *until_ms.get_or_insert(now_ms.saturating_add(CLOSE_MS));
-            // The application has let go of everything. A group that is sharing anew takes no
-            // offsets until this member has done its part.
+            // Confirm rebalance events on behalf of the closed application. A rebalancing group accepts no commits
+            // until this member has done its part.
             while self.ownership.next_news().is_some() {
                 self.ownership.heard();
-                // What it commits goes before others have its partitions.
+                // Pending commits must complete before the partitions move to other members.
                 self.letting_go = self.commits.now();
             }
             let member_ms = self.poll_member(now_ms, cluster);
@@ -315,7 +315,7 @@ impl Consumer {
         if self.closing == Closing::Leaving
             && let Some(parting) = self.parting.take_if(|parting| parting.joining.is_none())
         {
-            // Commits have had their time.
+            // The commits have completed or timed out, so leave now.
             self.calls.extend(parting.farewell);
         }
         if let Some(call) = self.calls.pop_front() {
@@ -328,7 +328,7 @@ impl Consumer {
         Action::Finished
     }
 
-    /// Does what the member says; gives when it wants to be asked again.
+    /// Executes the member's steps, and returns the time at which to poll it again.
     fn poll_member(&mut self, now_ms: u64, cluster: &Cluster) -> u64 {
         self.part();
         if self.parting.is_some() {
@@ -337,9 +337,8 @@ impl Consumer {
         if self.ownership.may_settle() && self.commits.is_settled(self.letting_go) {
             self.take_up(now_ms);
         }
-        // A fenced member joins again only after its last commit has ended.
-        // It keeps its id, and a group that is made anew gives out the same epochs again.
-        // So a retry of that commit could pass for one of the new membership.
+        // A fenced member rejoins only after its last commit has ended. It keeps its id, and a recreated group reuses
+        // the same epochs. So a retry of that commit could be mistaken for one of the new membership.
         while !self.refreshing.is_for_member() && !self.commits.has_lost_under_way() {
             let Source::Group { topics, member: Some(member) } = &mut self.source else { break };
             match member.poll(now_ms, topics, cluster) {
@@ -378,7 +377,7 @@ impl Consumer {
         u64::MAX
     }
 
-    /// Nothing stands between the consumer and its new partitions any more.
+    /// Applies the new assignment once no revocation or commit blocks it.
     fn take_up(&mut self, now_ms: u64) {
         let (gone, come) = self.ownership.take_up();
         self.rebalances += u64::from(!gone.is_empty() || !come.is_empty());
@@ -412,8 +411,8 @@ impl Consumer {
     fn poll_commits_now(&mut self, now_ms: u64) -> u64 {
         let identity = match (&self.parting, &self.source) {
             (Some(parting), _) => parting.identity.clone(),
-            // A group without members would take a stranger's offsets, also from a member that it has
-            // thrown out, and would go back to where that one was.
+            // Commit only as a member. An empty group accepts commits from non-members, including one that it has
+            // removed, which would rewind its offsets.
             (None, Source::Group { member, .. }) => {
                 member.as_ref().and_then(|member| member.identity())
             }
@@ -426,7 +425,7 @@ impl Consumer {
         self.commits.resume_ms().unwrap_or(u64::MAX)
     }
 
-    /// Offsets that the group does not know yet.
+    /// The offsets that have not been committed yet.
     fn dirty(&self, which: impl Fn(&TopicPartition) -> bool) -> Offsets {
         let wanted = self.positions.iter().filter(|(partition, _)| which(partition));
         let dirty = wanted.filter_map(|(partition, assigned)| {
@@ -441,7 +440,7 @@ impl Consumer {
         dirty.collect()
     }
 
-    /// A member whose application does not come back gives way to the others (KIP-62).
+    /// Leaves the group if the application has not polled within `max.poll.interval.ms` (KIP-62).
     fn watch_the_application(&mut self, now_ms: u64) {
         if self.silence_ms().is_none_or(|silent_ms| silent_ms > now_ms) {
             return;
@@ -449,7 +448,7 @@ impl Consumer {
         self.go_without_member();
     }
 
-    /// There is no member until the application comes for records (again).
+    /// Leaves the group and drops the assignment until the application polls again.
     fn go_without_member(&mut self) {
         self.say_farewell();
         for partition in self.ownership.lose() {
@@ -463,7 +462,7 @@ impl Consumer {
         Some(silent_ms)
     }
 
-    /// Ends whatever the consumer reads.
+    /// Leaves the group and drops all partitions.
     fn leave(&mut self) {
         self.say_farewell();
         self.ownership = Ownership::default();
@@ -477,7 +476,7 @@ impl Consumer {
         let joining = self.member;
         self.member += 1;
         if self.parting.is_some() {
-            // The one before has not left yet: this one has never joined.
+            // The previous member has not left yet, so this one never joined.
             return;
         }
         let identity = member.identity();
@@ -485,7 +484,8 @@ impl Consumer {
             self.commits.lose();
         }
         let farewell = member.leave();
-        // A heartbeat is answered at once. The classic protocol's JoinGroup may wait for this very farewell.
+        // Wait only for a joining heartbeat, which is answered at once. A classic JoinGroup may itself be waiting for
+        // this leave request.
         let is_heartbeat = matches!(farewell, Some(GroupCall::ConsumerHeartbeat(_)));
         let joining = (identity.is_none() && is_heartbeat).then_some(joining);
         let farewell = farewell.map(|call| {
@@ -498,7 +498,7 @@ impl Consumer {
         self.part();
     }
 
-    /// Sends the farewell of the member before this one, once nothing keeps it any more.
+    /// Sends the previous member's leave request once its join and its commits have completed.
     fn part(&mut self) {
         let commits = &self.commits;
         let may_go =
@@ -539,7 +539,7 @@ impl Consumer {
         }
     }
 
-    /// Without a group nothing is committed: then the reset policy says where to begin.
+    /// Validates a start position. Without a group there are no committed offsets, so the reset policy applies instead.
     fn possible(
         &self,
         partition: &TopicPartition,
@@ -555,7 +555,7 @@ impl Consumer {
         }
     }
 
-    /// Nobody waits in silence for a topic that cannot be read.
+    /// Reports topics that cannot be read, so that the application does not wait for them silently.
     fn look_for_topics(&mut self, cluster: &Cluster) {
         let wanted = || match &self.source {
             Source::Assigned => self.positions.iter().map(|(at, _)| at.topic.to_string()).collect(),
@@ -575,7 +575,7 @@ impl Consumer {
         }
     }
 
-    /// Partitions may have been added, or topics that match a pattern.
+    /// Refreshes the metadata of all consumed topics, to find new partitions and new topics that match a pattern.
     fn want_everything_again(&mut self) {
         match &self.source {
             Source::Nowhere => {}
@@ -598,7 +598,7 @@ fn check_offset(partition: &TopicPartition, offset: i64) -> Result<(), ConsumerE
         .ok_or(ConsumerError::NegativeOffset { partition: partition.clone(), offset })
 }
 
-/// An id that no other member has, made of the consumer's seed.
+/// A unique member id, derived from the consumer's seed.
 pub(super) fn member_id(seed: u64, member: u64) -> String {
     let mut bytes = [0; 16];
     let mut random = SplitMix64::new(seed ^ member.rotate_left(32));

@@ -1,4 +1,4 @@
-//! The consumer as a member of a group: what becomes of its offsets when partitions go.
+//! Tests how a group member commits offsets when partitions are revoked or lost.
 
 use super::*;
 use crate::core::GroupAnswer;
@@ -34,8 +34,7 @@ fn accepted(epoch: i32, given: Option<&[i32]>) -> ConsumerGroupHeartbeatResponse
     }
 }
 
-/// A member of epoch 1 that has these partitions, as its application knows. It commits nothing by
-/// itself.
+/// A member at epoch 1 whose application has confirmed these partitions. Auto-commit is off.
 fn member_with(partitions: &[i32]) -> World {
     let settings = Settings { auto_commit_ms: None, poll_interval_max_ms: 20_000, ..settings() };
     let mut world = World::new(settings);
@@ -60,7 +59,7 @@ impl World {
         }
     }
 
-    /// The next heartbeat is answered like that.
+    /// Answers the next heartbeat with `answer`, and returns the request.
     fn beat(&mut self, answer: ConsumerGroupHeartbeatResponse) -> ConsumerGroupHeartbeatRequest {
         let (member, request) = self.heartbeat().unwrap();
         let answer = GroupAnswer::ConsumerHeartbeat(answer);
@@ -69,7 +68,7 @@ impl World {
         request
     }
 
-    /// The application comes, and hears what has become of its partitions.
+    /// Polls as the application, and confirms the next rebalance event.
     fn hear(&mut self) -> Rebalance {
         self.core.come();
         let Next::Rebalance(news) = self.core.take_next() else { panic!("no news") };
@@ -85,7 +84,7 @@ impl World {
         id
     }
 
-    /// The commit under way comes to this.
+    /// Answers the commit in flight with `code`.
     fn committed(&mut self, code: ErrorCode) -> CommitOffsets {
         let is_commit = |call: &Call| matches!(call, Call::Commit(_));
         let at = self.under_way.iter().position(is_commit).unwrap();
@@ -257,7 +256,7 @@ fn whoever_was_thrown_out_commits_nothing_as_a_stranger() {
     let id = world.core.commit_offsets(offset()).unwrap();
     assert_eq!(world.core.take_committed(), [(id, Err(ConsumerError::Rebalanced))]);
     assert_eq!(world.hear(), Rebalance::Lost(vec![at(0)]));
-    // What it commits from now on waits until it is a member again.
+    // Later commits wait until the consumer has rejoined.
     world.core.commit_offsets(offset()).unwrap();
     world.now_ms = 40_001;
     world.pump();
@@ -278,7 +277,7 @@ fn a_commit_waits_until_the_member_has_joined() {
             !world.under_way.iter().any(|call| matches!(call, Call::Commit(_))),
             "{protocol:?}"
         );
-        // Nor does it when it gives up before.
+        // The commit is not sent either if the consumer leaves before it has joined.
         world.core.unsubscribe();
         world.pump();
         assert!(

@@ -1,4 +1,4 @@
-//! The consumer against brokers that are a few lines long, in a random order of events.
+//! Tests the consumer against minimal fake brokers, with events in random order.
 
 use super::*;
 use crate::core::{CommitId, CommitOffsets, GroupCall, Next, Rebalance, Record};
@@ -21,7 +21,7 @@ use std::collections::BTreeMap;
 mod groups;
 
 const PARTITIONS: i32 = 3;
-/// Records of each partition.
+/// The number of records in each partition.
 const LOG_END: i64 = 40;
 const BATCH: i64 = 7;
 
@@ -54,7 +54,7 @@ fn at(partition: i32) -> TopicPartition {
     TopicPartition::new("t", partition)
 }
 
-/// The batch that holds the offset, as brokers give it: whole.
+/// The whole batch that contains `offset`, as a broker returns it.
 fn batch_at(offset: i64) -> Records {
     let base = offset - offset % BATCH;
     let options = BatchOptions { base_offset: Offset(base), ..Default::default() };
@@ -72,7 +72,7 @@ fn batch_at(offset: i64) -> Records {
 struct Broker {
     epoch: i32,
     partitions: BTreeMap<i32, FetchPartition>,
-    /// What the next answer says of each partition, in place of records.
+    /// An error that the next response returns for each partition, instead of records.
     error: Option<ErrorCode>,
 }
 
@@ -116,7 +116,7 @@ struct World {
     brokers: BTreeMap<BrokerId, Broker>,
     under_way: Vec<Call>,
     committed: BTreeMap<i32, i64>,
-    /// What the application got, and has done with.
+    /// The offset up to which the application has received each partition. `done` is how far it has processed it.
     got: BTreeMap<i32, i64>,
     done: BTreeMap<i32, i64>,
 }
@@ -135,7 +135,7 @@ impl World {
         }
     }
 
-    /// Begins all that the core wants; gives how long it wants to wait.
+    /// Starts all calls that the core requests, and returns its next deadline.
     fn pump(&mut self) -> u64 {
         for _ in 0..1_000 {
             match self.core.poll(self.now_ms, &self.cluster) {
@@ -148,7 +148,7 @@ impl World {
         panic!("the core never waits");
     }
 
-    /// A call ends: it was carried out, and the answer arrives or is lost.
+    /// Completes a call. The broker executes it, and the response arrives or is lost.
     fn end(&mut self, which: usize, arrives: bool) {
         if self.under_way.is_empty() {
             return;
@@ -205,7 +205,7 @@ impl World {
         self.core.answered(self.now_ms, outcome);
     }
 
-    /// The application comes, with its work done, and takes a few records.
+    /// Polls as the application: marks earlier records as processed, and takes up to `count` more.
     fn take(&mut self, count: usize) {
         self.core.come();
         self.done = self.got.clone();
@@ -217,14 +217,14 @@ impl World {
                 self.core.read(broker, fetched);
             }
             Next::Rebalance(news) => panic!("{news:?} without a group"),
-            // A cluster that has never answered is reported, and asked again.
+            // The consumer reports a cluster that has never responded, and retries.
             Next::Error(error) => assert_eq!(error.disposition(), Disposition::Retriable),
             Next::Nothing => {}
         }
         self.core.go(self.now_ms);
     }
 
-    /// The same for one record, by the short way where there is one.
+    /// Like `take` for one record, using the fast path if possible.
     fn take_one(&mut self) {
         match self.core.read_on(self.now_ms) {
             Some(record) => {
@@ -282,13 +282,13 @@ proptest! {
                 prop_assert!(*committed <= done, "{committed} committed, {done} done");
             }
         }
-        // Whatever went wrong: once it is calm, everything comes.
+        // Once the faults stop, all records must arrive.
         for _ in 0..2_000 {
             if world.got.values().sum::<i64>() == LOG_END * i64::from(PARTITIONS) {
                 break;
             }
             world.pump();
-            // A fetch at the end of a log is answered at once here, and time goes on all the same.
+            // The fake broker answers a fetch at the log end at once, so advance the clock by hand.
             world.now_ms += 5;
             world.end(0, true);
             world.take(5);
@@ -309,7 +309,7 @@ fn a_cluster_that_was_never_there_is_told_of_soon() {
         let mut world = World::new(settings());
         world.cluster = Cluster::default();
         begin(&mut world.core);
-        // The first connection may have broken because its broker stopped.
+        // The first failure is not reported, because a stopping broker may have caused it.
         for is_reported in [false, true, true] {
             world.pump();
             let is_refresh = |call: &Call| matches!(call, Call::Refresh(_));
@@ -394,7 +394,7 @@ fn fetching_ahead_has_a_bound() {
     let prefetch_bytes = 4 * super::super::limits::FETCH_BYTES_MIN;
     let mut world = World::new(Settings { prefetch_bytes, ..settings() });
     world.core.assign([(at(0), StartAt::Offset(0))]);
-    // An application that takes nothing, and batches of half the bound.
+    // The application never polls, and each batch is half the prefetch limit.
     let big = vec![b'x'; prefetch_bytes / 2];
     let mut fetches = 0;
     for offset in 0..10 {
@@ -564,7 +564,7 @@ fn topics_that_cannot_be_read_are_told() {
     for begin in begins {
         let mut world = World::new(settings());
         begin(&mut world.core);
-        // The next answer to a question about the topic is this.
+        // Answers the next metadata request with this error code for the topic.
         let answer = |world: &mut World, code| {
             world.pump();
             let is_refresh = |call: &Call| matches!(call, Call::Refresh(_));

@@ -1,14 +1,14 @@
-//! What can go wrong for a consumer. Each error says what it is about, whether the same may work
-//! later ([`ConsumerError::disposition`]) and, where we know one, what to do.
+//! Consumer errors. Each names its subject, whether a retry can help ([`ConsumerError::disposition`]) and, if one is
+//! known, a remedy.
 
 use super::partition::TopicPartition;
 use headwater_client::core::{AdminError, Broker, CallError, Cluster, Disposition, Refusal};
 use headwater_protocol::records::{BatchError, CompressionError};
 use headwater_types::ErrorCode;
 
-/// Why a consumer has no records to give, or could not do what it was asked.
+/// Why a poll or another consumer call failed.
 ///
-/// After an error about one partition the others are read on; the next call goes on with them.
+/// An error in one partition does not stop the others; the next call continues with them.
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ConsumerError {
@@ -19,7 +19,7 @@ pub enum ConsumerError {
         partition: TopicPartition,
         /// The offset that was asked for.
         offset: i64,
-        /// The first offset that is there; -1 where the broker does not say.
+        /// The log start offset; -1 if the broker does not report it.
         log_start: i64,
     },
     /// The group has committed nothing for the partition and `auto.offset.reset` is `none`.
@@ -28,8 +28,7 @@ pub enum ConsumerError {
         /// The partition.
         partition: TopicPartition,
     },
-    /// Records that were read have been lost by an unclean change of leaders, and
-    /// `auto.offset.reset` is `none`.
+    /// An unclean leader election has truncated records that were already read, and `auto.offset.reset` is `none`.
     #[error(
         "{partition}: the log was truncated to offset {end} while {offset} was the next to read"
     )]
@@ -38,51 +37,50 @@ pub enum ConsumerError {
         partition: TopicPartition,
         /// The offset that was asked for.
         offset: i64,
-        /// Where the log parts from what was read.
+        /// The offset at which the log diverges from the records that were read.
         end: i64,
     },
-    /// A batch cannot be read. The consumer stays in front of it.
+    /// A batch cannot be read. The consumer does not advance past it.
     #[error("{partition}: the batch at offset {offset} cannot be read: {cause}")]
     Damaged {
         /// The partition.
         partition: TopicPartition,
         /// The first record that cannot be read.
         offset: i64,
-        /// What is wrong.
+        /// The defect.
         cause: BatchError,
     },
-    /// A broker refused to be read from, or the group's coordinator refused the member.
+    /// A broker rejected a fetch, or the group's coordinator rejected the member.
     #[error("{0}")]
     Refused(#[from] Refusal),
-    /// A position could not be looked up, or offsets not be committed.
+    /// An offset lookup or a commit failed.
     #[error("{0}")]
     Call(#[from] AdminError),
     /// The member lost its partitions before their offsets were committed: other members read the
     /// same records again.
     #[error("offsets were not committed: the partitions have gone to other members of the group")]
     Rebalanced,
-    /// More commits wait than the consumer keeps.
+    /// The commit queue is full.
     #[error("{waiting} commits wait already")]
     TooManyCommits {
-        /// How many wait.
+        /// The number of queued commits.
         waiting: usize,
     },
-    /// An acknowledgement was dropped without a word, by a task that has panicked or was aborted, say:
-    /// the record was not worked on. It comes again, and those behind it; an application that does not
-    /// want it again says that it is done.
+    /// An acknowledgement was dropped unused, e.g. by a task that panicked or was aborted, so the record was not
+    /// processed. It is delivered again, with all records after it. To skip it, the application must mark it as done.
     #[error(
         "{partition}: the work on the record at offset {offset} was given up; it is read again"
     )]
     Abandoned {
         /// The partition.
         partition: TopicPartition,
-        /// The record, and the next one that is read.
+        /// The offset of the record, at which reading resumes.
         offset: i64,
     },
-    /// The consumer has no `group.id`, so there is nobody to commit to or to share partitions with.
+    /// The consumer has no `group.id`, so it cannot commit offsets or subscribe.
     #[error("the consumer has no group.id")]
     NoGroup,
-    /// The consumer was asked for records before it was told of what, or after `unsubscribe`.
+    /// The consumer was polled without a subscription or assignment, or after `unsubscribe`.
     #[error("the consumer has subscribed to no topic and was assigned no partition")]
     NothingToRead,
     /// The partition is not assigned to this consumer.
@@ -97,15 +95,15 @@ pub enum ConsumerError {
     NegativeOffset {
         /// The partition.
         partition: TopicPartition,
-        /// What was given.
+        /// The rejected offset.
         offset: i64,
     },
-    /// The pattern is no regular expression.
+    /// The pattern is not a valid regular expression.
     #[error("`{pattern}` is no pattern for topics: {reason}")]
     Pattern {
         /// The pattern.
         pattern: String,
-        /// What is wrong with it.
+        /// Why it is invalid.
         reason: String,
     },
     /// The consumer was closed, or its runtime has ended.
@@ -158,10 +156,10 @@ fn start_of_log(offset: i64) -> String {
 }
 
 impl ConsumerError {
-    /// Whether the same may work later.
+    /// Whether a retry may succeed.
     pub fn disposition(&self) -> Disposition {
         match self {
-            // Producers may try again after that one, but a log does not mend itself.
+            // This code is retriable for producers, but a corrupt log does not repair itself.
             Self::Refused(refusal) if refusal.error_code() == Some(ErrorCode::CorruptMessage) => {
                 Disposition::Fatal
             }
@@ -191,7 +189,7 @@ impl ConsumerError {
         }
     }
 
-    /// The same with the name of the group's coordinator, who must have refused.
+    /// Adds the coordinator's id and address to a rejection that names no broker.
     pub(super) fn told_by_coordinator(mut self, group: &str, cluster: &Cluster) -> Self {
         let coordinator = cluster.coordinator(group).and_then(|id| cluster.broker(id));
         if let Self::Refused(refusal) = &mut self
@@ -203,7 +201,7 @@ impl ConsumerError {
         self
     }
 
-    /// What a person can do about it.
+    /// Advice on how to fix the error.
     pub fn remedy(&self) -> Option<&'static str> {
         match self {
             Self::OffsetOutOfRange { .. }

@@ -1,8 +1,8 @@
-//! What one Fetch answer brought for one partition, read as the application asks for it.
+//! One partition's data from a Fetch response, decoded as the application reads it.
 //!
-//! Nothing is decompressed or checked before it is read, so that records which wait cost no more
-//! than the bytes they came in. Control records, records of aborted transactions and those in
-//! front of the position are passed over; the position moves on all the same.
+//! Batches are decompressed and checked only when they are read, so buffered records take no more memory than their
+//! fetched bytes. Control records, aborted records and records before the position are skipped, but the position still
+//! advances.
 
 use super::limits::BATCH_BYTES_MAX;
 use super::partition::TopicPartition;
@@ -20,36 +20,36 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Fetched {
     source: TopicPartition,
-    /// Which life of the position they belong to: a seek begins another.
+    /// The generation of the position that they were fetched for. A seek starts a new one.
     pub(super) generation: u64,
-    /// The offset of the next record that the application is to get.
+    /// The offset of the next record to deliver.
     next: i64,
-    /// The leader epoch of the last batch that was begun; -1 without one.
+    /// The leader epoch of the last batch that was opened; -1 if there is none.
     epoch: i32,
     batches: VecDeque<ReceivedBatch>,
     reading: Option<Reading>,
-    /// Why nothing can be read behind what is left.
+    /// The error that follows the remaining readable batches.
     damage: Option<BatchError>,
-    /// `None` where records of aborted transactions are wanted, too.
+    /// `None` with `read_uncommitted`, which also delivers aborted records.
     aborted: Option<Aborted>,
-    /// Bytes as they came in.
+    /// The fetched size in bytes.
     bytes: usize,
     /// Whether the last [`Fetched::take`] gave records.
     has_given: bool,
 }
 
-/// The batch that was begun.
+/// The batch that is being read.
 #[derive(Debug)]
 struct Reading {
     records: Records,
-    /// The offset behind the batch.
+    /// The offset after the batch's last record.
     end: i64,
 }
 
 #[derive(Debug)]
 enum Records {
     Current(RecordCursor, Arc<Origin>),
-    /// Of the formats 0 and 1.
+    /// Records in message format v0 or v1.
     Legacy(std::vec::IntoIter<records::Record>),
 }
 
@@ -62,18 +62,18 @@ impl Records {
     }
 }
 
-/// Follows which producers' transactions are known to be aborted at a place in the log.
+/// Tracks which producers are inside an aborted transaction at the current offset.
 #[derive(Debug)]
 struct Aborted {
-    /// By the offset of their first record, the next one last.
+    /// Aborted transactions that have not been reached yet, in descending order of first offset.
     coming: Vec<AbortedTransaction>,
     producers: BTreeSet<i64>,
 }
 
-/// Where the bytes of an answer end.
+/// The end of the fetched data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct End {
-    /// Offset behind the last whole batch.
+    /// The offset after the last complete batch.
     pub offset: i64,
     /// Its leader epoch; -1 in the formats that have none.
     pub epoch: i32,
@@ -90,10 +90,10 @@ pub(crate) enum AtOffset {
 }
 
 impl Fetched {
-    /// Cuts the answer into batches; `None` where it holds no whole one.
+    /// Splits the fetched bytes into batches. Returns `None` if there is no complete batch.
     ///
     /// # Errors
-    /// The length of the first one is impossible: nothing behind it can be found.
+    /// The first batch has an invalid length, so no later batch can be located.
     pub(super) fn new(
         source: TopicPartition,
         generation: u64,
@@ -124,7 +124,7 @@ impl Fetched {
         Ok(Some((fetched, end)))
     }
 
-    /// Looks into the answer to a fetch from `offset`.
+    /// Finds the record at `offset` in the response to a fetch from that offset.
     #[cfg(feature = "net")]
     pub(crate) fn find(
         source: TopicPartition,
@@ -146,17 +146,17 @@ impl Fetched {
         Ok(record.map_or(AtOffset::Removed, AtOffset::Record))
     }
 
-    /// Where the records come from.
+    /// The records' partition.
     pub fn source(&self) -> &TopicPartition {
         &self.source
     }
 
-    /// The offset of the next record that the application is to get.
+    /// The offset of the next record to deliver.
     pub fn next_offset(&self) -> i64 {
         self.next
     }
 
-    /// The leader epoch of what was read last; -1 where it is not known.
+    /// The leader epoch of the last batch read; -1 if it is unknown.
     pub fn epoch(&self) -> i32 {
         self.epoch
     }
@@ -171,17 +171,16 @@ impl Fetched {
         self.has_given
     }
 
-    /// Bytes that all its records came in, read or not.
+    /// The fetched size in bytes, including records that were already read.
     pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Reads up to `count` records; none come where only such are left that applications do not
-    /// see.
+    /// Reads up to `count` records. Returns none if all remaining records are hidden from applications.
     ///
     /// # Errors
-    /// The record at [`Fetched::next_offset`] cannot be read, nor can what is behind it. What is in
-    /// front of it was given out before.
+    /// The record at [`Fetched::next_offset`] and all later ones cannot be read. Earlier calls have returned the
+    /// records before it.
     pub fn take(&mut self, count: usize) -> Result<Vec<Record>, BatchError> {
         let mut taken = Vec::new();
         if let Err(error) = self.take_into(&mut taken, count) {
@@ -194,14 +193,14 @@ impl Fetched {
         }
     }
 
-    /// Nothing behind the next record is read any more.
+    /// Stores the error, and discards all unread records.
     fn stop_at(&mut self, damage: BatchError) {
         (self.reading, self.damage) = (None, Some(damage));
         self.batches.clear();
     }
 
-    /// The next record of the batch that was begun, unless it is the batch's last one or there is none:
-    /// [`Fetched::take`] knows what follows. Costs neither memory nor a look at other batches.
+    /// The fast path: the next record of the open batch, without allocating or checking other batches. Returns `None`
+    /// at the batch's last record or without an open batch; [`Fetched::take`] handles those cases.
     pub(super) fn take_inner(&mut self) -> Option<Record> {
         let Records::Current(cursor, origin) = &mut self.reading.as_mut()?.records else {
             return None;
@@ -293,8 +292,7 @@ impl Fetched {
         Ok(false)
     }
 
-    /// Whether the application sees nothing of a batch: it holds control records, or belongs to a
-    /// transaction that was aborted.
+    /// Whether a batch is hidden from the application: it holds control records, or belongs to an aborted transaction.
     fn is_passed_over(&mut self, batch: &ValidBatch) -> Result<bool, BatchError> {
         let header = batch.header();
         if let Some(aborted) = &mut self.aborted {
@@ -313,7 +311,7 @@ impl Fetched {
 }
 
 impl Aborted {
-    /// Transactions that begin in this batch or before it are under way now.
+    /// Marks the aborted transactions that begin in or before this batch as active.
     fn reach(&mut self, header: &BatchHeader) {
         while let Some(next) = self.coming.last()
             && next.first_offset <= header.last_offset().0
@@ -335,7 +333,7 @@ fn end_of(batch: &ReceivedBatch) -> Result<End, BatchError> {
         let header = batch.header()?;
         return Ok(End { offset: header.end_offset().0, epoch: header.leader_epoch.0 });
     }
-    // In the old formats the offset in front is that of the last record, compressed or not.
+    // In the legacy formats, the leading offset field is that of the last record, compressed or not.
     let too_short = BatchError::TooShort { bytes: batch.size_bytes() };
     let last = batch.bytes().first_chunk::<8>().ok_or(too_short)?;
     Ok(End { offset: i64::from_be_bytes(*last).saturating_add(1), epoch: -1 })
@@ -467,7 +465,7 @@ mod tests {
     #[test]
     fn a_record_that_cannot_be_read_stops_also_who_reads_one_by_one() {
         let good = batch(0, &["a", "b", "c", "d"], BatchOptions::default());
-        // The third record says that it is longer than the batch; the checksum is right all the same.
+        // The third record claims to be longer than the batch, but the checksum is valid.
         let mut bytes = good.to_vec();
         let third = bytes.iter().rposition(|&byte| byte == b'b').unwrap() + 2;
         bytes[third] = 0x7e;
@@ -485,7 +483,7 @@ mod tests {
     #[test]
     fn messages_of_before_kafka_0_11_are_read() {
         let message = |offset: i64, value: &[u8]| {
-            // Magic 1, no flags, a time, no key.
+            // Magic 1, no attributes, a timestamp, no key.
             let mut covered = vec![1, 0, 0, 0, 0, 0, 0, 0, 0, 9, 0xff, 0xff, 0xff, 0xff];
             covered.extend(i32::try_from(value.len()).unwrap().to_be_bytes());
             covered.extend(value);

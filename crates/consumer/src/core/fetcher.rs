@@ -1,8 +1,7 @@
-//! Asks the partitions' leaders for records, ahead of the application and within a bound.
+//! Prefetches records from the partitions' leaders, within a memory limit.
 //!
-//! Each broker has one request under way at a time. The next one is sent as soon as the last was
-//! answered and few enough bytes of that broker wait for the application; it asks for all of the
-//! broker's partitions, so that its session hardly ever changes.
+//! Each broker has one fetch in flight at a time. The next is sent once the last is answered and that broker's buffered
+//! bytes are low enough. It covers all of the broker's partitions, so that the fetch session rarely changes.
 
 use super::error::ConsumerError;
 use super::fetched::Fetched;
@@ -20,24 +19,25 @@ use headwater_protocol::{ApiKey, Request};
 use headwater_types::{BrokerId, ErrorCode, LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// One broker that is read from.
+/// The fetch state of one broker.
 #[derive(Debug)]
 struct Source {
     session: Session,
     under_way: bool,
-    /// Kafka 2.8 to 3.0 has topic ids, but fetches by name. Its answers prove no id.
+    /// Whether the broker fetches by topic id. Kafka 2.8 to 3.0 has topic ids but fetches by name, so its responses
+    /// confirm no id.
     fetches_by_id: bool,
-    /// The broker is left alone until then.
+    /// No fetch is sent to the broker before this time.
     resume_ms: u64,
     backoff: Backoff,
 }
 
-/// What an answer told about the cluster.
+/// Metadata changes that a fetch response revealed.
 #[derive(Debug, Default)]
 pub(super) struct News {
-    /// Newer leaders than were known (KIP-951).
+    /// Hints about new leaders (KIP-951).
     pub hints: Vec<LeaderHint>,
-    /// Topics whose leaders must be asked for.
+    /// Topics that need a metadata refresh.
     pub outdated: BTreeSet<String>,
 }
 
@@ -116,7 +116,8 @@ impl Fetcher {
             backoff: Backoff::new(settings.backoff, seed),
         });
         source.under_way = true;
-        // If Apache Kafka's leader names a replica, it does not compare the logs. Without a rack it names none.
+        // Omit the rack while a divergence is suspected. Apache Kafka's leader skips the divergence check when it
+        // returns a preferred read replica, and without a rack it returns none.
         let may_diverge = |at| positions.get(at).is_some_and(|assigned| assigned.may_diverge);
         let rack = settings.rack.as_deref().filter(|_| !wishes.keys().any(may_diverge));
         let session = source.session.request(wishes);
@@ -136,7 +137,7 @@ impl Fetcher {
         Some((broker, request))
     }
 
-    /// A request of [`Fetcher::next_request`] was answered, or failed.
+    /// Handles the outcome of a request from [`Fetcher::next_request`].
     pub(super) fn answered(
         &mut self,
         now_ms: u64,
@@ -189,7 +190,7 @@ impl Fetcher {
             source.fetches_by_id = !topic.topic_id.is_zero();
             for data in topic.partitions {
                 let wish = source.session.wish(&topic.topic, topic.topic_id, data.partition_index);
-                // A partition that was not asked for has no place to go to.
+                // Ignore a partition that was not requested.
                 if let Some((at, wish)) = wish {
                     answers.push((at, wish, data));
                 }
@@ -199,7 +200,7 @@ impl Fetcher {
             news.hints.extend(hint(&at, &data, &response.node_endpoints));
             self.take_partition(now_ms, broker, (&at, wish), data, positions, &mut news);
         }
-        // An answer leaves out partitions without news, so it confirms their topic ids too.
+        // A response omits unchanged partitions, so it implicitly confirms their topic ids too.
         let source = self.sources.get(&broker).filter(|it| it.fetches_by_id);
         for (at, wish) in source.into_iter().flat_map(|it| it.session.wishes()) {
             if let Some(assigned) = positions.current(at, wish.generation)
@@ -212,19 +213,19 @@ impl Fetcher {
         news
     }
 
-    /// The next error that the application must know of.
+    /// The next error to report to the application.
     pub(super) fn next_error(&mut self) -> Option<ConsumerError> {
         self.errors.pop_front()
     }
 
-    /// Keeps an error for the application; beyond the bound it is dropped, as it will come again.
+    /// Queues an error for the application. If the queue is full, the error is dropped, because it will recur.
     pub(super) fn tell(&mut self, error: ConsumerError) {
         if self.errors.len() < ERRORS_MAX && !self.errors.contains(&error) {
             self.errors.push_back(error);
         }
     }
 
-    /// The same for an error that says all that earlier ones did.
+    /// Like `tell`, but first removes the queued errors that this one supersedes.
     pub(super) fn tell_instead(
         &mut self,
         error: ConsumerError,
@@ -234,7 +235,7 @@ impl Fetcher {
         self.tell(error);
     }
 
-    /// The oldest records that the application may have now.
+    /// Removes and returns the oldest records that can be delivered now.
     pub(super) fn next_fetched(
         &mut self,
         positions: &Positions,
@@ -243,7 +244,7 @@ impl Fetcher {
         self.waiting.remove(at)
     }
 
-    /// The same, left where they are; `None` also where an error comes first.
+    /// Like `next_fetched`, but leaves the records queued. Also returns `None` if an error must be reported first.
     pub(super) fn peek_fetched(&mut self, positions: &Positions) -> Option<&mut Fetched> {
         if !self.errors.is_empty() {
             return None;
@@ -254,7 +255,7 @@ impl Fetcher {
             .map(|(_, fetched)| &mut **fetched)
     }
 
-    /// Takes back records that were not all read: they are the next ones of their partition.
+    /// Puts partly read records back at the front of the queue.
     pub(super) fn give_back(&mut self, broker: BrokerId, fetched: Box<Fetched>) {
         self.waiting.push_front((broker, fetched));
     }
@@ -264,7 +265,7 @@ impl Fetcher {
         !self.waiting.is_empty() || !self.errors.is_empty()
     }
 
-    /// When a broker that is left alone may be asked again.
+    /// The earliest time at which a broker's backoff or throttle ends.
     pub(super) fn resume_ms(&self, now_ms: u64) -> Option<u64> {
         let resting = self.sources.values().filter(|source| !source.under_way);
         resting.map(|source| source.resume_ms).filter(|&at| at > now_ms).min()
@@ -275,23 +276,23 @@ impl Fetcher {
         source.is_none_or(|source| !source.under_way && source.resume_ms <= now_ms)
     }
 
-    /// Bytes that one broker's records may take. The brokers share what is fetched ahead, since a
-    /// request that waits for records may be answered at any moment.
+    /// One broker's share of the prefetch limit, in bytes. The limit is divided up front, because any pending long poll
+    /// may be answered at any moment.
     fn share(&self, cluster: &Cluster) -> usize {
         let brokers = self.sources.len().clamp(1, cluster.brokers().len().max(1));
         (self.settings.prefetch_bytes / brokers).max(FETCH_BYTES_MIN)
     }
 
-    /// Bytes of that broker's records that the application may have now: the others do not go by
-    /// its coming for more, and must not keep their broker from being asked.
+    /// The buffered bytes from this broker that can be delivered now. Polling does not drain the others, so they must
+    /// not block further fetches.
     fn waiting_bytes(&self, broker: BrokerId, positions: &Positions) -> usize {
         let of_broker = self.waiting.iter().filter(|(from, _)| *from == broker);
         let wanted = of_broker.filter(|(_, fetched)| is_wanted(fetched, positions));
         wanted.map(|(_, fetched)| fetched.bytes()).sum()
     }
 
-    /// Forgets records that nobody will read: a seek left them behind, or their partition is gone.
-    /// Those of paused partitions are kept up to a bound of their own, and fetched again beyond it.
+    /// Discards buffered records that a seek or a revocation has made obsolete. Records of paused partitions are kept
+    /// up to a separate limit; the excess is dropped and fetched again later.
     fn make_room(&mut self, positions: &mut Positions) {
         let mut paused_bytes = 0;
         self.waiting.retain(|(_, fetched)| {
@@ -326,14 +327,13 @@ impl Fetcher {
     ) {
         let Some(assigned) = positions.current(at, wish.generation) else { return };
         if !matches!(assigned.fetching, Fetching::At(place) if place.offset == wish.offset) {
-            // The partition has moved to another broker, which was quicker.
+            // The partition has moved to another broker, whose response arrived first.
             return;
         }
         let again_ms = now_ms.saturating_add(self.settings.backoff.initial_ms);
         let rest_ms = now_ms.saturating_add(self.settings.backoff.max_ms);
-        // Reading goes on elsewhere, or ends, only when the application has done with what it got
-        // from here: else that would be skipped, and committed. Until then the broker is asked now
-        // and then.
+        // Reset or stop the partition only after the application has processed all fetched records. Otherwise they
+        // would be skipped and then committed. Until then, repeat the fetch after a backoff.
         let is_done_so_far = assigned.processed.is_some_and(|done| done.offset >= wish.offset);
         let code = ErrorCode::from_code(data.error_code);
         let is_recreated = matches!(code, Some(ErrorCode::None | ErrorCode::OffsetOutOfRange))
@@ -357,7 +357,7 @@ impl Fetcher {
         if code != Some(ErrorCode::None) {
             if code == Some(ErrorCode::OffsetOutOfRange) {
                 if assigned.replica.take().is_some() || wish.asks_follower {
-                    // A follower may lag behind: its leader knows.
+                    // A follower may be lagging, so check with the leader.
                     return;
                 }
                 if assigned.doubts_leader(wish.leader_epoch, now_ms) {
@@ -386,12 +386,12 @@ impl Fetcher {
             if error.disposition() == Disposition::Retriable
                 || code == Some(ErrorCode::FencedLeaderEpoch)
                 || code == Some(ErrorCode::UnknownLeaderEpoch)
-                // Java asks again, too: the broker failed at one request, not the partition.
+                // Java retries this too: only one request has failed, not the partition.
                 || code == Some(ErrorCode::UnknownServerError)
             {
                 news.outdated.insert(at.topic.to_string());
             } else {
-                // It is said again as long as it is so, but not at every turn.
+                // Report the error for as long as it persists, but with the maximum backoff in between.
                 assigned.resume_ms = rest_ms;
                 if is_done_so_far {
                     self.tell(error);
@@ -404,7 +404,8 @@ impl Fetcher {
         if assigned.may_diverge {
             assigned.replica = None;
             if wish.asks_follower {
-                // Only the leader proves a divergence. A follower of Apache Kafka that lags gives the same answer.
+                // Only the leader can confirm a divergence. A lagging follower of Apache Kafka returns the same
+                // response.
                 return;
             }
             if !is_done_so_far {
@@ -416,7 +417,7 @@ impl Fetcher {
             let error = ConsumerError::Truncated { partition, offset: wish.offset, end };
             match positions.reset(at, error) {
                 Some(error) => self.tell(error),
-                // The records up to there are the ones that were read.
+                // Resume at the point of divergence, because the log up to there matches the records that were read.
                 None => positions.follow_log(at, StartAt::Offset(end)),
             }
             return;
@@ -427,7 +428,7 @@ impl Fetcher {
                 .replica
                 .is_some_and(|(broker, until_ms)| broker == named && until_ms > now_ms)
             {
-                // The leader was asked all the same, as the metadata does not know that broker.
+                // This fetch still went to the leader, because the preferred replica is not in the metadata.
                 news.outdated.insert(at.topic.to_string());
                 assigned.resume_ms = again_ms;
             }
@@ -462,16 +463,16 @@ impl Fetcher {
     }
 }
 
-/// Whether the application may have these records now.
+/// Whether these records can be delivered now.
 fn is_wanted(fetched: &Fetched, positions: &Positions) -> bool {
     positions.get(fetched.source()).is_some_and(|assigned| {
         assigned.generation == fetched.generation && !assigned.paused && !assigned.leaving
     })
 }
 
-/// Whether the next attempt may well succeed, so that the application need not hear of it.
+/// Whether the error is transient, so that it need not be reported to the application.
 pub(super) fn is_passing(error: &CallError) -> bool {
-    // A broker that is gone leaves its partitions to others; the metadata will say to whom.
+    // The partitions of a removed broker get new leaders, which a metadata refresh will show.
     error.disposition() == Disposition::Retriable || matches!(error, CallError::Unroutable(_))
 }
 

@@ -1,4 +1,4 @@
-//! The consumer against brokers whose answers come at the wrong moment.
+//! Tests the consumer against badly timed fetch responses.
 
 use super::*;
 use crate::core::limits::FETCH_BYTES_MIN;
@@ -6,7 +6,7 @@ use headwater_protocol::messages::fetch::EpochEndOffset;
 use headwater_protocol::records::EndTransactionMarker;
 use headwater_types::{LeaderEpoch, ProducerEpoch, ProducerId};
 
-/// A batch with a length that is none.
+/// A batch with an invalid length.
 const DAMAGED: &[u8] = &[0xff; 100];
 
 /// The next request for records, if the core wants to send one.
@@ -19,7 +19,7 @@ fn next_fetch(world: &mut World) -> Option<(BrokerId, FetchRequest)> {
     }
 }
 
-/// What it asks, by partition: nobody keeps a session here, so that it names all.
+/// The fetch offset of each partition. These tests use no fetch sessions, so a request lists all partitions.
 fn offsets(request: &FetchRequest) -> BTreeMap<i32, i64> {
     let partitions = request.topics.iter().flat_map(|topic| &topic.partitions);
     partitions.map(|partition| (partition.partition, partition.fetch_offset)).collect()
@@ -39,7 +39,7 @@ fn records(partition_index: i32, records: Records) -> PartitionData {
     PartitionData { partition_index, records: Some(records), ..Default::default() }
 }
 
-/// One record at offset 0 that takes so many bytes.
+/// One record at offset 0 with a value of `bytes` bytes.
 fn big(bytes: usize) -> Records {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     let value = vec![b'x'; bytes];
@@ -237,7 +237,7 @@ fn records_come_once_when_the_old_leader_still_answers() {
     answer(&mut world, 2, records(0, batch_at(0)));
     answer(&mut world, 1, records(0, batch_at(0)));
     assert_eq!(offsets(&next_fetch(&mut world).unwrap().1), [(0, BATCH)].into());
-    // It looks at the offsets.
+    // `take` checks the offsets.
     (0..4).for_each(|_| world.take(5));
     assert_eq!(world.got[&0], BATCH);
 }
@@ -266,7 +266,7 @@ fn work_that_was_given_up_is_told_and_comes_again() {
         world.end(0, true);
         world.take(20);
     }
-    // Late, but not too late: nothing was committed.
+    // Holding records after they count as processed still works, because nothing was committed yet.
     world.core.settle();
     let mut hold = |offset| world.core.hold(&at(0), offset).unwrap();
     let since = hold(14);
@@ -299,7 +299,7 @@ fn work_that_was_given_up_is_told_and_comes_again() {
     assert_eq!(committed(&mut world), Some(LOG_END));
 }
 
-/// A consumer behind the first batch, whose next fetch is under way to follower 2.
+/// A consumer positioned after the first batch, with a fetch in flight to follower 2.
 fn reading_from_a_follower() -> World {
     let mut world = World::new(Settings { rack: Some("r".to_owned()), ..settings() });
     world.core.assign([(at(0), StartAt::Offset(BATCH))]);

@@ -1,5 +1,4 @@
-//! Code of a program's own that sees every record come and every commit go, without the code that
-//! reads knowing of it.
+//! Interceptors: application hooks that see every record and every commit, transparently to the code that consumes.
 
 use super::offsets::CommittedOffset;
 use super::partition::TopicPartition;
@@ -26,11 +25,11 @@ use std::fmt;
 /// # Ok::<(), headwater_consumer::ConfigError>(())
 /// ```
 pub trait ConsumerInterceptor: Send + Sync + 'static {
-    /// Records of one partition are about to be handed out. The application never sees what is
-    /// taken away here; it counts as done with the others.
+    /// Called before records of one partition are delivered. The application never sees records that are removed here;
+    /// they count as processed along with the others.
     fn on_consume(&self, _records: &mut Vec<Record>) {}
 
-    /// The group has stored these offsets.
+    /// Called after these offsets were committed.
     fn on_commit(&self, _offsets: &BTreeMap<TopicPartition, CommittedOffset>) {}
 }
 

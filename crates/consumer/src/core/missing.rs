@@ -1,5 +1,5 @@
-//! Topics that the consumer wants and the cluster does not give: a name may be misspelt, a permission
-//! missing, and whoever waits for their records would wait for ever without a word.
+//! Detects wanted topics that are unavailable, e.g. because of a misspelt name or a missing permission. Otherwise the
+//! application would wait forever without an error.
 
 use super::error::ConsumerError;
 use headwater_client::core::{Cluster, Disposition, Refusal, Subject};
@@ -7,27 +7,27 @@ use headwater_protocol::ApiKey;
 use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 
-/// What was found out about wanted topics.
+/// Tracks which wanted topics are missing.
 #[derive(Debug, Default)]
 pub(super) struct Missing {
-    /// What is wanted, or known, has changed since the last look.
+    /// Whether the wanted topics or the metadata have changed since the last check.
     has_changed: bool,
     /// Topics that metadata was asked for, once each.
     asked: BTreeSet<String>,
-    /// Topics that do not exist, as was said already.
+    /// Topics already found not to exist.
     unknown: BTreeSet<String>,
-    /// Those of them that are still to be told.
+    /// Unknown topics that have not been reported yet.
     news: Vec<String>,
 }
 
 impl Missing {
-    /// Other topics are wanted, or metadata has come.
+    /// Schedules a new check, after the wanted topics or the metadata have changed.
     pub(super) fn look_again(&mut self) {
         self.has_changed = true;
     }
 
-    /// Compares what is wanted with what the cluster has said. Gives refusals that pass only when
-    /// somebody changes something, and topics that nobody has asked about yet.
+    /// Checks the wanted topics against the metadata. Returns the fatal errors, and the topics whose metadata has not
+    /// been requested yet.
     pub(super) fn look(
         &mut self,
         wanted: impl FnOnce() -> BTreeSet<String>,
@@ -48,7 +48,7 @@ impl Missing {
                 continue;
             };
             if code == ErrorCode::UnknownTopicOrPartition.code() {
-                // It may be created yet; then it is read.
+                // This is not fatal: the topic is consumed once it is created.
                 if self.unknown.insert(topic.clone()) {
                     self.news.push(topic);
                 }

@@ -1,10 +1,9 @@
-//! The consumer without I/O: answers, the application's wishes and the time go in; calls, records
-//! and news of the group come out.
+//! The consumer without I/O: responses, application calls and the time go in; requests, records and rebalance events
+//! come out.
 //!
-//! Start with [`Consumer`]. Beneath it, `positions` knows where the consumer is in each partition,
-//! `fetcher` asks brokers for records (in `session`s), [`Fetched`] reads them, `commits` keeps
-//! offsets in order, `group` holds both protocols of membership and `ownership` the way from one set
-//! of partitions to the next.
+//! Start with [`Consumer`]. Below it, `positions` tracks the position in each partition, `fetcher` fetches records (in
+//! `session`s), [`Fetched`] decodes them, `commits` orders offset commits, `group` implements both membership
+//! protocols, and `ownership` applies assignment changes.
 
 mod action;
 mod commits;

@@ -1,7 +1,7 @@
-//! The offsets that a group keeps: OffsetFetch and OffsetCommit, as calls about many partitions.
+//! A group's committed offsets: OffsetFetch and OffsetCommit as multi-partition operations.
 //!
-//! Both go to the group's coordinator and name topics by name, which each broker understands;
-//! version 10 would want ids.
+//! Both go to the group's coordinator and identify topics by name, which every broker supports. Version 10 would
+//! require topic ids.
 
 use headwater_client::core::admin::PartitionKey;
 use headwater_client::core::{Answers, Destination, Operation, Refusal, Subject};
@@ -27,18 +27,18 @@ const FETCH_GROUPS_FROM: i16 = 8;
 /// The first version of OffsetFetch that waits for open transactions.
 const FETCH_STABLE_FROM: i16 = 7;
 
-/// An offset as the group keeps it.
+/// A committed offset.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct CommittedOffset {
     /// The next record to read.
     pub offset: i64,
     /// The leader epoch of the record before it; -1 where it is not known.
     pub leader_epoch: i32,
-    /// What the application wrote beside it.
+    /// The application's metadata for this commit.
     pub metadata: String,
 }
 
-/// Who commits: the coordinator refuses those who are no members any more.
+/// The member that commits. The coordinator rejects commits from former members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Identity {
     /// The member's id; empty for a consumer that only keeps its offsets in the group.
@@ -69,9 +69,9 @@ pub struct FetchOffsets {
 pub struct CommitOffsets {
     /// The group.
     pub group: String,
-    /// Who commits.
+    /// The member that commits.
     pub identity: Identity,
-    /// What is committed.
+    /// The offsets to commit.
     pub offsets: BTreeMap<PartitionKey, CommittedOffset>,
 }
 
@@ -119,7 +119,7 @@ impl Operation for FetchOffsets {
     ) -> Result<OffsetFetchRequest, &'static str> {
         let group_id = Str::from(self.group.as_str());
         let topics = by_topic(keys);
-        // An offset that an open transaction may still move is waited for.
+        // Wait for offsets that an open transaction may still change.
         let require_stable = version >= FETCH_STABLE_FROM;
         if version < FETCH_GROUPS_FROM {
             let topics = topics.into_iter().map(|(topic, partition_indexes)| {
@@ -216,7 +216,7 @@ impl Operation for CommitOffsets {
     }
 
     fn keys_per_request_max(&self) -> usize {
-        // One commit is one request: half of one would be a state that nobody asked for.
+        // Never split a commit across requests, because it could then be applied only in part.
         usize::MAX
     }
 

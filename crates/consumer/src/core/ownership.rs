@@ -1,20 +1,20 @@
-//! Which partitions the group has given to this consumer, and the way from one set to the next.
+//! The partitions that the group has assigned to this consumer, and the transition from one assignment to the next.
 //!
-//! Partitions that go are given up in steps: the application hears of it, which it does when it has
-//! done with their records; their offsets are committed; then the others may have them. Partitions
-//! that come are there at once, and the application hears of them before it gets their records.
+//! Revocation has three steps: the application is notified once it has processed the partitions' records, their offsets
+//! are committed, and then other members may get them. New partitions are added at once, and the application is
+//! notified before it gets their records.
 
 use super::partition::TopicPartition;
 use std::collections::{BTreeSet, VecDeque};
 
-/// What happens to a consumer's partitions.
+/// A change to a consumer's assignment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Rebalance {
-    /// These have come.
+    /// These partitions were added.
     Assigned(Vec<TopicPartition>),
-    /// These go. Offsets that are committed now still count.
+    /// These partitions are being revoked. Their offsets can still be committed now.
     Revoked(Vec<TopicPartition>),
-    /// These have gone, perhaps some time ago: others read them already.
+    /// These partitions were lost, perhaps some time ago. Other members already read them.
     Lost(Vec<TopicPartition>),
 }
 
@@ -22,12 +22,12 @@ pub enum Rebalance {
 #[derive(Debug, Default)]
 pub(super) struct Ownership {
     owned: BTreeSet<TopicPartition>,
-    /// What the member is to have next, until it does.
+    /// The next assignment, until it is applied.
     target: Option<BTreeSet<TopicPartition>>,
     news: VecDeque<Rebalance>,
-    /// What the application is hearing.
+    /// The event that the application is handling.
     told: Option<Rebalance>,
-    /// The application is being told that partitions go.
+    /// Whether the application has yet to confirm a revocation.
     telling: bool,
 }
 
@@ -36,7 +36,7 @@ impl Ownership {
         &self.owned
     }
 
-    /// Sets out for other partitions. Gives those that must be given up first; `None` where
+    /// Sets the target assignment. Returns the partitions that must be revoked first, or `None` if
     /// [`Ownership::take_up`] may follow at once.
     pub(super) fn aim(&mut self, target: BTreeSet<TopicPartition>) -> Option<Vec<TopicPartition>> {
         let leaving: Vec<_> = self.owned.difference(&target).cloned().collect();
@@ -49,12 +49,12 @@ impl Ownership {
         Some(leaving)
     }
 
-    /// Whether the application has let go of what goes, so that only commits may be waited for.
+    /// Whether the application has released the revoked partitions, so that the target waits only for commits.
     pub(super) fn may_settle(&self) -> bool {
         self.target.is_some() && !self.telling
     }
 
-    /// Has the new partitions from now on. Gives those that went and those that came.
+    /// Applies the target assignment. Returns the removed and the added partitions.
     pub(super) fn take_up(&mut self) -> (Vec<TopicPartition>, Vec<TopicPartition>) {
         let Some(target) = self.target.take() else { return (Vec::new(), Vec::new()) };
         let gone = self.owned.difference(&target).cloned().collect();
@@ -66,12 +66,12 @@ impl Ownership {
         (gone, come)
     }
 
-    /// The group has given everything away.
+    /// Marks all partitions as lost, and returns them.
     pub(super) fn lose(&mut self) -> Vec<TopicPartition> {
         self.target = None;
         self.telling = false;
         let owned: Vec<_> = std::mem::take(&mut self.owned).into_iter().collect();
-        // That they go is out of date, even where the application is hearing it just now.
+        // A revocation is obsolete now, even if the application is handling it.
         self.news.retain(|news| !matches!(news, Rebalance::Revoked(_)));
         self.told.take_if(|told| matches!(told, Rebalance::Revoked(_)));
         if !owned.is_empty() {
@@ -84,18 +84,18 @@ impl Ownership {
         self.told.is_some() || !self.news.is_empty()
     }
 
-    /// Whether partitions were lost and the application has not heard of it yet.
+    /// Whether partitions were lost and the application has not confirmed that yet.
     pub(super) fn has_lost(&self) -> bool {
         self.told.iter().chain(&self.news).any(|news| matches!(news, Rebalance::Lost(_)))
     }
 
-    /// What the application must hear next. It stays until [`Ownership::heard`].
+    /// The next event for the application. It is returned again until [`Ownership::heard`].
     pub(super) fn next_news(&mut self) -> Option<Rebalance> {
         self.told = self.told.take().or_else(|| self.news.pop_front());
         self.told.clone()
     }
 
-    /// The application has heard the last [`Ownership::next_news`]. Gives the partitions that it has let go of.
+    /// Confirms the last event from [`Ownership::next_news`]. Returns the released partitions if it was a revocation.
     pub(super) fn heard(&mut self) -> Option<Vec<TopicPartition>> {
         match self.told.take()? {
             Rebalance::Revoked(leaving) => {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 pub struct TopicPartition {
     /// The topic's name.
     pub topic: Arc<str>,
-    /// The partition in it, counted from 0.
+    /// The partition index, counted from 0.
     pub partition: i32,
 }
 

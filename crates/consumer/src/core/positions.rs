@@ -1,8 +1,8 @@
 //! Where the consumer is in each of its partitions.
 //!
-//! A partition has three places: what is fetched next, what the application gets next, and up to
-//! where it has done its work. They follow each other in this order and only a seek, which begins
-//! a new *generation*, moves them back: answers to what was asked before count no more.
+//! A partition has three positions: the next offset to fetch, the next to deliver, and how far the application has
+//! processed. Each trails the one before, and only a seek moves them back. A seek starts a new *generation*, and
+//! responses to requests of earlier generations are ignored.
 
 use super::error::ConsumerError;
 use super::offsets::CommittedOffset;
@@ -13,11 +13,11 @@ use headwater_client::core::{AdminError, Cluster, Refusal};
 use headwater_types::{BrokerId, LeaderEpoch, TopicId};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How long a consumer waits for a leader that is as new as its position, in ms. None comes if the topic was created
-/// anew, because epochs begin at 0 again then.
+/// How long a consumer waits for a leader whose epoch is at least that of its position, in ms. None appears if the
+/// topic was recreated, because epochs then restart at 0.
 const NEWER_LEADER_WAIT_MS: u64 = 30_000;
 
-/// An offset, and the epoch of the record in front of it (-1 where it is not known).
+/// An offset, and the leader epoch of the preceding record (-1 if it is unknown).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
     /// The offset of the next record.
@@ -27,20 +27,20 @@ pub struct Place {
 }
 
 impl Place {
-    /// An offset of which nothing else is known.
+    /// An offset with an unknown leader epoch.
     pub fn at(offset: i64) -> Self {
         Self { offset, epoch: LeaderEpoch::NONE.0 }
     }
 }
 
-/// From where a partition is fetched.
+/// A partition's fetch position.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fetching {
-    /// The place must be looked up first; `asked` names the lookup under way.
+    /// The offset must be looked up first. `asked` is the ticket of the lookup in flight.
     From { start: StartAt, asked: Option<u64> },
     /// The next fetch begins here.
     At(Place),
-    /// Nobody knows where to go on but the application.
+    /// There is no valid position until the application seeks.
     Nowhere,
 }
 
@@ -49,52 +49,51 @@ pub(super) enum Fetching {
 pub(super) struct Assigned {
     pub generation: u64,
     pub fetching: Fetching,
-    /// The topic that the position belongs to. Only a fetch proves it, because metadata may be stale.
+    /// The id of the topic that the position belongs to. Only a fetch confirms it, because metadata may be stale.
     pub topic_id: Option<TopicId>,
     /// The id that the metadata gives for the topic's name.
     current_topic_id: Option<TopicId>,
-    /// The first offset that the application may have got since the partition came, or since it has said
-    /// where to read.
+    /// The lowest offset that may have been delivered since the partition was assigned, or since the application's last
+    /// seek.
     pub first: Option<i64>,
-    /// What the application gets next, once it is known.
+    /// The next position to deliver, once it is known.
     pub next: Option<Place>,
-    /// Up to where the application has done its work: what may be committed.
+    /// The position up to which the application has processed records, and which may be committed.
     pub processed: Option<Place>,
-    /// What the group knows.
+    /// The last known committed offset.
     pub committed: Option<i64>,
     /// Where to begin if the pending lookup finds no committed offset, instead of `auto.offset.reset`.
     pub fallback: Option<i64>,
-    /// The position's epoch that an older leader has called out of range, and when it first did so.
+    /// The epoch of a position that an older leader reported as out of range, and the time of the first such report.
     doubted: Option<(i32, u64)>,
     /// The application wants no records for now.
     pub paused: bool,
-    /// The partition is about to go: no more records are given out.
+    /// The partition is being revoked, so no more records are delivered.
     pub leaving: bool,
-    /// Nothing is asked before that time.
+    /// No fetch or lookup is sent before this time.
     pub resume_ms: u64,
-    /// A nearer replica, and until when it is preferred.
+    /// The preferred read replica, and when that preference expires.
     pub replica: Option<(BrokerId, u64)>,
-    /// The last answer has said that the log differs from the position. The leader answers the next fetch itself.
+    /// The last response reported a diverging epoch, so the leader must serve the next fetch itself.
     pub may_diverge: bool,
-    /// The end of what may be read, as the last answer had it.
+    /// The high watermark or last stable offset from the last response.
     pub end: Option<i64>,
-    /// Why the last fetch brought nothing, where the broker refused it.
+    /// The error with which the broker rejected the last fetch, if any.
     pub refused: Option<Refusal>,
-    /// Offsets of records that are still worked on.
+    /// The offsets of records that are still being processed.
     pub held: BTreeSet<i64>,
-    /// The generation in which the application last said where to read: records that were held
-    /// before it count no more.
+    /// The generation of the application's last seek. Holds from earlier generations are ignored.
     pub held_since: u64,
 }
 
-/// Places that must be looked up.
+/// Start offsets that must be looked up.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lookups {
-    /// Names the lookup when its outcome is handed back.
+    /// Matches the lookup to its outcome.
     pub ticket: u64,
     /// Partitions whose committed offset is wanted.
     pub committed: Vec<PartitionKey>,
-    /// Partitions of whose log a place is wanted.
+    /// Partitions that need a ListOffsets lookup.
     pub listed: BTreeMap<PartitionKey, OffsetSpec>,
 }
 
@@ -177,8 +176,7 @@ impl Positions {
         self.partitions.remove(source);
     }
 
-    /// Goes on reading elsewhere, as the application wants it. False where the partition is not
-    /// assigned.
+    /// Seeks at the application's request. Returns false if the partition is not assigned.
     pub(super) fn go_to(&mut self, source: &TopicPartition, start: StartAt) -> bool {
         if let Some(assigned) = self.partitions.get_mut(source) {
             assigned.first = None;
@@ -191,8 +189,7 @@ impl Positions {
         true
     }
 
-    /// Goes on reading elsewhere, since the log has changed. Records that are still worked on are
-    /// not committed for that.
+    /// Moves the position because the log has changed. Records in progress stay held, so they are not committed.
     pub(super) fn follow_log(&mut self, source: &TopicPartition, start: StartAt) {
         let generation = self.next_number();
         let Some(assigned) = self.partitions.get_mut(source) else { return };
@@ -209,9 +206,8 @@ impl Positions {
         }
     }
 
-    /// Goes back to a record that the application got and has not looked at, unless reading has gone
-    /// elsewhere since that `generation`. Work that is done or under way counts as before. Gives the new
-    /// generation.
+    /// Rewinds to a delivered but unprocessed record, unless the position was moved since `generation`. Processed and
+    /// held records are unaffected. Returns the new generation.
     pub(super) fn go_back(
         &mut self,
         source: &TopicPartition,
@@ -226,8 +222,7 @@ impl Positions {
         Some(new)
     }
 
-    /// There is no record at the position: goes where `auto.offset.reset` says, or gives the error
-    /// that tells the application.
+    /// Applies `auto.offset.reset` to an invalid position. If that is `none`, returns `error` for the application.
     pub(super) fn reset(
         &mut self,
         source: &TopicPartition,
@@ -245,7 +240,8 @@ impl Positions {
         }
     }
 
-    /// A commit names its topic, so the offsets of a deleted topic would count for its successor.
+    /// Records the current topic ids. A commit identifies its topic by name, so a deleted topic's offsets would
+    /// otherwise apply to a recreated one.
     pub(super) fn note_topic_ids(&mut self, cluster: &Cluster) {
         for (source, assigned) in &mut self.partitions {
             let id = cluster.topic(&source.topic).map(|topic| topic.id);
@@ -270,7 +266,7 @@ impl Positions {
         }
     }
 
-    /// The places that must be looked up now, if there are any.
+    /// The offset lookups that are due, if any.
     pub(super) fn lookups(&mut self, now_ms: u64) -> Option<Lookups> {
         let ticket = self.next_number();
         let mut lookups = Lookups { ticket, ..Default::default() };
@@ -289,7 +285,7 @@ impl Positions {
                     continue;
                 }
                 StartAt::Earliest => OffsetSpec::Earliest,
-                // An offset is no place to look up; it cannot come here.
+                // `Offset` cannot occur here, because it needs no lookup.
                 StartAt::Latest | StartAt::Offset(_) => OffsetSpec::Latest,
                 StartAt::Timestamp(ms) => OffsetSpec::Timestamp(ms),
                 StartAt::Ago(age) => {
@@ -304,7 +300,7 @@ impl Positions {
         (!none).then_some(lookups)
     }
 
-    /// What the group has committed, as asked by [`Positions::lookups`].
+    /// Applies the committed offsets that [`Positions::lookups`] requested.
     pub(super) fn found_committed(
         &mut self,
         again_ms: u64,
@@ -336,7 +332,7 @@ impl Positions {
         errors
     }
 
-    /// Places in logs, as asked by [`Positions::lookups`].
+    /// Applies the ListOffsets results that [`Positions::lookups`] requested.
     pub(super) fn found_listed(
         &mut self,
         again_ms: u64,
@@ -348,7 +344,7 @@ impl Positions {
             let source = TopicPartition::from(&key);
             let Some(assigned) = self.asked(&source, ticket) else { continue };
             match outcome {
-                // The epoch of the record there says nothing about the one before it.
+                // Ignore the returned epoch: it belongs to the record at that offset, not to the preceding one.
                 Ok(ListedOffset { offset: Some(offset), .. }) => assigned.begin(Place::at(offset)),
                 Ok(ListedOffset { offset: None, .. }) => {
                     assigned.fetching = Fetching::From { start: StartAt::Latest, asked: None };
@@ -362,7 +358,7 @@ impl Positions {
         errors
     }
 
-    /// The earliest time at which a partition that waits may be asked about again.
+    /// The earliest time at which a partition's backoff ends.
     pub(super) fn resume_ms(&self, now_ms: u64) -> Option<u64> {
         let waiting = self.partitions.values().map(|assigned| assigned.resume_ms);
         waiting.filter(|&resume_ms| resume_ms > now_ms).min()
@@ -407,7 +403,7 @@ impl Assigned {
         self.resume_ms = again_ms;
     }
 
-    /// What may be committed: nothing from the first record on that is still worked on.
+    /// The position that may be committed. It stops at the first record that is still being processed.
     pub(super) fn committable(&self) -> Option<Place> {
         let is_recreated = self.topic_id.zip(self.current_topic_id).is_some_and(|(a, b)| a != b);
         let processed = self.processed.filter(|_| !is_recreated)?;

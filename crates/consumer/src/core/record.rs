@@ -1,4 +1,4 @@
-//! What the application gets: records that own their place and share the memory they came in.
+//! The records that the application gets. Each knows its partition and offset, and shares its batch's memory.
 //!
 //! All records of a batch share one [`Origin`], so that a record costs one reference and a few
 //! numbers, however many parts it has.
@@ -27,7 +27,7 @@ pub(super) struct Origin {
 #[derive(Clone, Copy)]
 struct Span {
     start: u32,
-    /// [`Span::NONE`] where there is no such part.
+    /// [`Span::NONE`] for null.
     length: u32,
 }
 
@@ -36,7 +36,7 @@ const _: () = assert!(BATCH_BYTES_MAX < Span::NONE as usize);
 impl Span {
     const NONE: u32 = u32::MAX;
 
-    /// Where a slice of the bytes lies in them.
+    /// The span of `part`, which must be a slice of `bytes`.
     fn of(bytes: &Bytes, part: Option<&[u8]>) -> Self {
         let Some(part) = part else { return Self { start: 0, length: Self::NONE } };
         let start = (part.as_ptr() as usize).wrapping_sub(bytes.as_ptr() as usize);
@@ -56,9 +56,9 @@ impl Span {
     }
 }
 
-/// One record. Key, value and headers are slices of the batch it came in: cloning copies no bytes,
-/// and keeping one keeps that batch's memory alive, and that of the answer around it where the batch
-/// was not compressed. Copy what is kept for long.
+/// One record. Its key, value and headers are slices of its batch, so cloning copies no bytes. A record keeps its
+/// batch's memory alive, and the whole fetch response if the batch was not compressed. Copy any data that you keep for
+/// long.
 #[derive(Clone)]
 pub struct Record {
     origin: Arc<Origin>,
@@ -71,7 +71,7 @@ pub struct Record {
 }
 
 impl Record {
-    /// A record of the origin's bytes.
+    /// A record that points into the origin's bytes.
     #[inline]
     pub(super) fn new(origin: &Arc<Origin>, view: &RecordView<'_>) -> Self {
         let (count, headers) = view.raw_headers();
@@ -87,7 +87,7 @@ impl Record {
         }
     }
 
-    /// A record of before Kafka 0.11, which is copied: there are no new ones.
+    /// A record in a format from before Kafka 0.11. Copying it is acceptable, because that format is no longer written.
     pub(super) fn legacy(source: &TopicPartition, record: &records::Record) -> Self {
         let mut bytes = BytesMut::new();
         let mut add = |part: &Option<Bytes>| {
@@ -124,7 +124,7 @@ impl Record {
         &self.origin.source
     }
 
-    /// Where it stands in its partition.
+    /// The record's offset.
     pub fn offset(&self) -> i64 {
         self.offset
     }
@@ -135,13 +135,13 @@ impl Record {
         self.timestamp
     }
 
-    /// What it is about.
+    /// The record's key.
     #[inline]
     pub fn key(&self) -> Option<&[u8]> {
         self.key.read(&self.origin.bytes)
     }
 
-    /// What it says; `None` marks a deletion in compacted topics.
+    /// The record's value; `None` marks a deletion in compacted topics.
     #[inline]
     pub fn value(&self) -> Option<&[u8]> {
         self.value.read(&self.origin.bytes)
@@ -160,12 +160,12 @@ impl Record {
         named.last().and_then(|header| header.value)
     }
 
-    /// The trace that its producer was in, as the header `traceparent` says it.
+    /// The producer's trace context, from the `traceparent` header.
     pub fn trace_context(&self) -> Option<TraceContext> {
         TraceContext::parse(self.header(TraceContext::HEADER)?)
     }
 
-    /// The key as a type; it may borrow from the record.
+    /// Deserializes the key. The result may borrow from the record.
     ///
     /// # Errors
     /// The key is not in the type's format. The error holds the record.
@@ -174,7 +174,7 @@ impl Record {
             .map_err(|cause| Unreadable::new(self, Part::Key, cause))
     }
 
-    /// The value as a type; it may borrow from the record.
+    /// Deserializes the value. The result may borrow from the record.
     ///
     /// # Errors
     /// The value is not in the type's format. The error holds the record.
@@ -183,7 +183,7 @@ impl Record {
             .map_err(|cause| Unreadable::new(self, Part::Value, cause))
     }
 
-    /// Key and value for keeps, without copying them.
+    /// The key and the value as owned `Bytes`, without copying them.
     pub fn into_parts(self) -> (Option<Bytes>, Option<Bytes>) {
         let part = |span: Span| {
             let part = span.read(&self.origin.bytes)?;
@@ -205,7 +205,7 @@ impl PartialEq for Record {
 impl Eq for Record {}
 
 impl fmt::Debug for Record {
-    /// Says which record it is; what it holds is nobody's business in a log.
+    /// Shows only the partition and offset, to keep record contents out of logs.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Record({}@{})", self.source(), self.offset)
     }
@@ -219,12 +219,12 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// A batch of what one partition gave, which is at least one record.
+    /// A batch of one partition's records. There must be at least one.
     pub fn new(source: TopicPartition, records: Vec<Record>) -> Self {
         Self { source, records }
     }
 
-    /// Where the records come from.
+    /// The records' partition.
     pub fn source(&self) -> &TopicPartition {
         &self.source
     }

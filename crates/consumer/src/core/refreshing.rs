@@ -1,9 +1,9 @@
-//! Metadata that the consumer wants: what is missing, at a pace that a cluster in trouble can stand,
-//! and everything again when it is old.
+//! Schedules metadata refreshes: missing metadata with a backoff that spares a struggling cluster, and all metadata
+//! periodically.
 
 use headwater_client::core::{Backoff, CallError, Cluster, ConnectionError, MetadataRequestFor};
 
-/// Metadata that is wanted, and the pace at which it is asked for.
+/// The pending metadata requests and their backoff.
 #[derive(Debug)]
 pub(super) struct Refreshing {
     wanted: Option<MetadataRequestFor>,
@@ -15,12 +15,12 @@ pub(super) struct Refreshing {
     has_failed: bool,
     resume_ms: u64,
     backoff: Backoff,
-    /// When what is known is too old, and after how long that is.
+    /// The time of the next periodic refresh. `age_max_ms` is the interval.
     old_ms: u64,
     age_max_ms: u64,
 }
 
-/// Whether the member of the group waits for metadata: it is not asked anything until then.
+/// Whether the group member waits for metadata. It is not polled until that arrives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ForMember {
     No,
@@ -28,7 +28,7 @@ enum ForMember {
     UnderWay,
 }
 
-/// After that long without a wish for metadata, in milliseconds, the next one is met at once.
+/// The backoff resets after this many milliseconds without a metadata request.
 const CALM_MS: u64 = 10_000;
 
 impl Refreshing {
@@ -46,15 +46,15 @@ impl Refreshing {
         }
     }
 
-    /// Somebody may have asked for metadata elsewhere.
+    /// Notes whether the cluster has answered, because another user of the client may have fetched metadata.
     pub(super) fn look_at(&mut self, cluster: &Cluster) {
         self.known |= cluster.brokers().len() > 0;
     }
 
-    /// Notes a transient failure, and tells whether the application should hear of it.
+    /// Records a transient failure, and returns whether to report it to the application.
     ///
-    /// A cluster that has answered comes back, but one that never has may be a mistake in the settings. The first
-    /// broken connection proves nothing: that broker may just have stopped, and the next attempt asks another.
+    /// A cluster that has answered before is expected to recover, but one that never has may be misconfigured. The
+    /// first broken connection is not reported: that broker may just have stopped, and the next attempt tries another.
     pub(super) fn reports(&mut self, error: &CallError) -> bool {
         let is_broken = matches!(
             error,
@@ -67,12 +67,12 @@ impl Refreshing {
         !self.known && (has_failed || !is_broken)
     }
 
-    /// Whether the cluster has never answered, and is not asked either.
+    /// Whether the cluster has never answered, and no metadata request is queued or in flight.
     pub(super) fn is_to_be_found(&self) -> bool {
         !self.known && self.wanted.is_none() && self.under_way.is_none()
     }
 
-    /// Whether everything should be asked for again, which it says once.
+    /// Whether the periodic refresh is due. Returns true once per interval.
     pub(super) fn is_old(&mut self, now_ms: u64) -> bool {
         let is_old = self.old_ms <= now_ms;
         if is_old {
@@ -118,8 +118,8 @@ impl Refreshing {
         Some(wanted)
     }
 
-    /// The cluster has answered, or it has not: then everything is still wanted, and whoever waits for
-    /// it goes on waiting.
+    /// Handles the end of a metadata request. After a failure its topics are queued again, and the member keeps
+    /// waiting.
     pub(super) fn answered(&mut self, now_ms: u64, has_come: bool) {
         let asked = self.under_way.take();
         if let Some(asked) = asked.filter(|_| !has_come) {
@@ -128,7 +128,7 @@ impl Refreshing {
         if self.for_member == ForMember::UnderWay {
             self.for_member = if has_come { ForMember::No } else { ForMember::Wanted };
         }
-        // What is still missing may take a while to appear: the waits grow.
+        // Back off even after a success, because missing metadata may take a while to appear.
         if now_ms.saturating_sub(self.resume_ms) > CALM_MS {
             self.backoff.succeeded();
         }

@@ -1,6 +1,5 @@
-//! An incremental fetch session with one broker (KIP-227): a request names only the partitions
-//! whose wishes have changed since the last one, so that an idle consumer of a thousand partitions
-//! sends next to nothing.
+//! An incremental fetch session with one broker (KIP-227). A request lists only the partitions whose fetch parameters
+//! have changed, so an idle consumer of a thousand partitions sends almost nothing.
 
 use super::partition::TopicPartition;
 use headwater_protocol::messages::fetch::{FetchPartition, FetchTopic, ForgottenTopic};
@@ -9,23 +8,23 @@ use headwater_types::{ErrorCode, TopicId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// What is asked of one partition.
+/// The fetch parameters of one partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Wish {
     /// The topic's id; zero where the cluster has none.
     pub topic_id: TopicId,
     /// Offset of the first record wanted.
     pub offset: i64,
-    /// The leader's epoch, as far as it is known: an older leader refuses; -1 for any.
+    /// The current leader epoch, which makes a stale leader reject the fetch; -1 if it is unknown.
     pub leader_epoch: i32,
-    /// The epoch of the record in front of the offset: a leader whose log has another one there
-    /// tells where the logs part (KIP-320); -1 where it is not known.
+    /// The leader epoch of the record before `offset`; -1 if it is unknown. If the leader's log differs, it returns the
+    /// point of divergence (KIP-320).
     pub last_epoch: i32,
-    /// Bytes that the partition may take of an answer.
+    /// The maximum bytes for this partition in a response.
     pub bytes_max: i32,
-    /// Which life of the position asks. It does not travel.
+    /// The position's generation. It is not sent to the broker.
     pub generation: u64,
-    /// Whether the broker is asked as a nearer replica. It does not travel.
+    /// Whether the fetch goes to a follower as the preferred read replica. It is not sent to the broker.
     pub asks_follower: bool,
 }
 
@@ -36,7 +35,7 @@ impl Wish {
     }
 }
 
-/// What a request says of the session and its partitions.
+/// The session fields and the partitions of a Fetch request.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct SessionRequest {
     pub session_id: i32,
@@ -45,22 +44,22 @@ pub(super) struct SessionRequest {
     pub forgotten: Vec<ForgottenTopic>,
 }
 
-/// The session as the broker must see it, provided that it got the last request.
+/// The broker's view of the session, assuming that it received the last request.
 #[derive(Debug, Default)]
 pub(super) struct Session {
-    /// 0: the broker keeps none (yet).
+    /// The session id; 0 if the broker has no session (yet).
     id: i32,
     /// Counts the requests from 1 on; 0 asks for a new session.
     epoch: i32,
     wishes: BTreeMap<TopicPartition, Wish>,
     names: BTreeMap<TopicId, Arc<str>>,
-    /// Counts the answers of a broker that keeps no session. What it names first in a request is
-    /// read first, and the room of an answer may end there: each partition has its turn.
+    /// Rotates the partition order after each response without a session. The broker reads partitions in request order
+    /// until the response is full, so a fixed order could starve the later ones.
     turn: usize,
 }
 
 impl Session {
-    /// The next request. The session believes from now on that the broker knows these wishes.
+    /// Builds the next request, and assumes from now on that the broker has these fetch parameters.
     pub(super) fn request(&mut self, wishes: BTreeMap<TopicPartition, Wish>) -> SessionRequest {
         let before =
             if self.epoch == 0 { BTreeMap::new() } else { std::mem::take(&mut self.wishes) };
@@ -80,7 +79,7 @@ impl Session {
                 ..Default::default()
             };
             match request.topics.last_mut() {
-                // Names and ids travel in different versions: the request holds both.
+                // Set both the name and the id, because the API version decides which one is sent.
                 Some(topic) if *topic.topic == *source.topic => topic.partitions.push(partition),
                 _ => request.topics.push(FetchTopic {
                     topic: Str::from(&*source.topic),
@@ -91,7 +90,7 @@ impl Session {
             }
         }
         for (source, known) in &before {
-            // A topic created anew is another topic: the old one's partition goes, too.
+            // A recreated topic has a new id, so the old topic's partition is removed from the session too.
             if wishes.get(source).is_some_and(|wish| wish.topic_id == known.topic_id) {
                 continue;
             }
@@ -116,7 +115,7 @@ impl Session {
     /// The broker answered the last request without an error.
     pub(super) fn answered(&mut self, session_id: i32) {
         if session_id == 0 {
-            // It keeps no session for us: each request names everything.
+            // The broker created no session, so each request lists all partitions.
             (self.id, self.epoch) = (0, 0);
             self.turn = self.turn.wrapping_add(1);
         } else {
@@ -125,8 +124,8 @@ impl Session {
         }
     }
 
-    /// The broker refused the last request, or its answer never came: a new session begins, in
-    /// place of the old one where there may still be one.
+    /// The last request was rejected or got no response. The next one starts a new session, replacing the old one if
+    /// that still exists.
     pub(super) fn failed(&mut self, code: Option<ErrorCode>) {
         if code == Some(ErrorCode::FetchSessionIdNotFound) {
             self.id = 0;
@@ -139,7 +138,7 @@ impl Session {
         &self.wishes
     }
 
-    /// What was asked of the partition that an answer names, by its topic's name or id.
+    /// The fetch parameters of a partition in a response, looked up by topic name or id.
     pub(super) fn wish(
         &self,
         topic: &str,
@@ -216,7 +215,7 @@ mod tests {
     #[test]
     fn a_broker_without_room_for_sessions_is_told_everything_each_time() {
         let mut session = Session::default();
-        // The next one each time comes first: an answer may have no room for the others.
+        // The first partition rotates, because a response may have no room for the others.
         for order in [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]] {
             let request = session.request(wishes(&[(0, 5), (1, 5), (2, 5)]));
             assert_eq!((request.session_id, request.session_epoch), (0, 0));

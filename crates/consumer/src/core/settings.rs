@@ -1,5 +1,5 @@
-//! How a consumer reads and how it behaves in its group. Fields have the meaning and the defaults
-//! of the Java client's configs, whose names stand in their comments.
+//! The consumer's fetch and group settings. Each field has the meaning and default of the Java client config named in
+//! its comment.
 
 use super::ConsumerInterceptor;
 use super::group::Assignor;
@@ -7,35 +7,35 @@ use headwater_client::core::BackoffPolicy;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Where reading begins, or goes on.
+/// Where reading starts or resumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StartAt {
     /// At the offset that the group has committed; without one, as `auto.offset.reset` says.
     Committed,
-    /// At the first record that is still there.
+    /// At the log start offset.
     Earliest,
-    /// Behind the last record: only new ones are read.
+    /// After the last record, so that only new records are read.
     Latest,
     /// At this offset.
     Offset(i64),
-    /// At the first record whose timestamp is at least this, in milliseconds since 1970; behind the
-    /// last record where none is so young.
+    /// At the first record whose timestamp is at least this, in milliseconds since 1970; at the log end if there is
+    /// none.
     Timestamp(i64),
-    /// At the first record that is at most so old.
+    /// At the first record that is no older than this.
     Ago(Duration),
 }
 
-/// What to do where there is no position, or one outside of the log (`auto.offset.reset`).
+/// The policy for a missing or out-of-range position (`auto.offset.reset`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OffsetReset {
-    /// Read everything that is still there.
+    /// Start at the beginning of the log.
     Earliest,
-    /// Read what comes from now on.
+    /// Start at the end of the log.
     #[default]
     Latest,
-    /// Read what is at most so old (`by_duration:PT1H`, KIP-1106).
+    /// Start at the first record that is no older than this (`by_duration:PT1H`, KIP-1106).
     ByDuration(Duration),
-    /// Tell the application.
+    /// Return an error to the application.
     None,
 }
 
@@ -53,47 +53,46 @@ impl OffsetReset {
 /// Which records of transactions are read (`isolation.level`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Isolation {
-    /// All, also those of transactions that are open or were aborted.
+    /// All records, including those of open or aborted transactions.
     #[default]
     ReadUncommitted,
-    /// Only those of transactions that were committed; reading waits in front of open ones.
+    /// Skips the records of aborted transactions, and waits at the first open transaction.
     ReadCommitted,
 }
 
-/// How members share the partitions of what they subscribe to (`group.protocol`).
+/// The protocol that assigns partitions to the members (`group.protocol`).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GroupProtocol {
-    /// The coordinator does it (KIP-848); with a broker that does not know how, as
-    /// [`GroupProtocol::Classic`].
+    /// The coordinator assigns them (KIP-848). Falls back to [`GroupProtocol::Classic`] if the broker does not support
+    /// that.
     #[default]
     Consumer,
-    /// One of the members does it.
+    /// The group's leader, one of its members, assigns them.
     Classic,
 }
 
-/// A member of a group.
+/// The settings of a group member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupSettings {
     /// `group.id`
     pub id: String,
-    /// `group.instance.id`: a member that comes back under the same name within the session timeout
-    /// gets its partitions back, and the others notice nothing.
+    /// `group.instance.id`: a member that returns with the same id within the session timeout gets its partitions back
+    /// without a rebalance.
     pub instance_id: Option<String>,
     /// `group.protocol`
     pub protocol: GroupProtocol,
-    /// `group.remote.assignor`: how the coordinator shares partitions; `None` leaves it to the
-    /// coordinator.
+    /// `group.remote.assignor`: the server-side assignor; `None` lets the coordinator choose.
     pub remote_assignor: Option<String>,
     /// `partition.assignment.strategy`, the preferred one first: for the classic protocol.
     pub assignors: Vec<Assignor>,
-    /// `session.timeout.ms`: silence after which a classic member has gone.
+    /// `session.timeout.ms`: a classic member is removed after this long without a heartbeat.
     pub session_timeout_ms: i32,
     /// `heartbeat.interval.ms` of the classic protocol.
     pub heartbeat_interval_ms: u64,
 }
 
 impl GroupSettings {
-    /// A member of that group, everything else as by default.
+    /// The default settings for a member of this group.
     pub fn new(id: impl Into<String>) -> Self {
         Self {
             id: id.into(),
@@ -107,10 +106,10 @@ impl GroupSettings {
     }
 }
 
-/// Everything that the core must know.
+/// All settings of the consumer's core.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// The group, for those who share partitions or commit offsets.
+    /// The group, which is needed to subscribe or to commit offsets.
     pub group: Option<GroupSettings>,
     /// `auto.offset.reset`
     pub offset_reset: OffsetReset,
@@ -118,7 +117,7 @@ pub struct Settings {
     pub isolation: Isolation,
     /// `auto.commit.interval.ms`; `None` where `enable.auto.commit` is false.
     pub auto_commit_ms: Option<u64>,
-    /// `client.rack`: replicas in the same rack are read from where the broker allows (KIP-392).
+    /// `client.rack`: the consumer reads from replicas in this rack if the broker allows it (KIP-392).
     pub rack: Option<String>,
     /// `fetch.min.bytes`
     pub fetch_min_bytes: i32,
@@ -128,22 +127,20 @@ pub struct Settings {
     pub fetch_max_bytes: i32,
     /// `max.partition.fetch.bytes`
     pub partition_fetch_bytes: i32,
-    /// Bytes of records that are fetched ahead of the application, as they come compressed from the
-    /// brokers; a single batch that is larger is taken all the same. Records of paused partitions
-    /// may take as much again. (Java has no name for it.)
+    /// The limit on prefetched records, in compressed bytes. A single larger batch is still accepted. Paused partitions
+    /// have a separate limit of the same size. (Java has no such setting.)
     pub prefetch_bytes: usize,
     /// `max.poll.records`, `>= 1`
     pub poll_records_max: usize,
-    /// `max.poll.interval.ms`: a member that asks for no records so long leaves its group.
+    /// `max.poll.interval.ms`: a member that does not poll for this long leaves its group.
     pub poll_interval_max_ms: u64,
     /// `metadata.max.age.ms`
     pub metadata_age_max_ms: u64,
     /// Waits between attempts (`retry.backoff.ms`, `retry.backoff.max.ms`).
     pub backoff: BackoffPolicy,
-    /// `interceptor.classes`: who sees records and commits, in this order.
+    /// `interceptor.classes`: interceptors that see records and commits, called in this order.
     pub interceptors: Vec<Arc<dyn ConsumerInterceptor>>,
-    /// What the time was, in milliseconds since 1970, when the core's clock began; for
-    /// [`StartAt::Ago`].
+    /// The wall-clock time at which the core's clock started, in milliseconds since 1970; for [`StartAt::Ago`].
     pub began_ms: i64,
     /// Seed of the jitter and of the member's id: two consumers must not have the same.
     pub seed: u64,

@@ -3,16 +3,16 @@
 use super::record::Record;
 use headwater_client::typed::{FormatError, Part};
 
-/// The key or the value of a record is not in the expected format. The record is in
-/// [`Unreadable::record`], as it came: log it, put it aside in another topic, or go on without it.
+/// The key or the value of a record is not in the expected format. [`Unreadable::record`] has the original record: log
+/// it, send it to a dead-letter topic, or skip it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{}: the {part} of the record at offset {} cannot be read: {cause}", .record.source(), .record.offset())]
 pub struct Unreadable {
     /// The record.
     pub record: Record,
-    /// Which part of it.
+    /// Whether the key or the value failed.
     pub part: Part,
-    /// What is wrong with it.
+    /// The deserializer's error.
     pub cause: FormatError,
 }
 

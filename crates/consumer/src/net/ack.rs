@@ -1,5 +1,4 @@
-//! What the application holds while something is on its way: records that are worked on, and
-//! commits.
+//! Handles for pending work: records that are being processed, and commits.
 
 use super::engine::Shared;
 use crate::core::{ConsumerError, Record, TopicPartition};
@@ -9,16 +8,15 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use tokio::sync::oneshot;
 
-/// One record that is worked on, wherever and as long as that may be.
+/// Marks one record as still being processed, on any task and for any length of time.
 ///
-/// Nothing is committed past it before [`Ack::done`]. An `Ack` that is dropped instead, by a panic, an
-/// aborted task or an early return, says that the work was not done: the next poll tells so with
-/// [`ConsumerError::Abandoned`], and the one after it reads on from that record, so that it is worked on
-/// after all, and some of those behind it once more. A record that cannot be worked on at all is to be
-/// put aside and [`Ack::done`], or it comes for ever.
+/// Nothing is committed past the record before [`Ack::done`]. Dropping the `Ack` instead, e.g. through a panic, an
+/// aborted task or an early return, means that processing failed. The next poll then returns
+/// [`ConsumerError::Abandoned`], and the one after it resumes at that record, so some later records are delivered
+/// twice. If a record can never be processed, set it aside and call [`Ack::done`], or it is redelivered forever.
 #[must_use = "a record that is never done is read again"]
 pub struct Ack {
-    /// `None` where nothing is held up.
+    /// `None` if this `Ack` holds back no commit.
     shared: Option<Arc<Shared>>,
     partition: TopicPartition,
     generation: u64,
@@ -33,7 +31,7 @@ impl Ack {
         Self { shared: held.map(|_| Arc::clone(shared)), partition, generation, offset }
     }
 
-    /// The work on the record is done.
+    /// Marks the record as processed.
     pub fn done(mut self) {
         if let Some(shared) = self.shared.take() {
             shared.state.lock().core.release(&self.partition, self.generation, self.offset);
@@ -51,7 +49,7 @@ impl Drop for Ack {
         if goes_back {
             let (partition, offset) = (&self.partition, self.offset);
             tracing::warn!(%partition, offset, "a record was not done with and is read again");
-            // Whoever waits for records must hear of it.
+            // Wake the task, so that a waiting poll gets the error.
             shared.changed.notify_one();
         }
     }
@@ -63,7 +61,7 @@ impl std::fmt::Debug for Ack {
     }
 }
 
-/// A commit on its way. It gets there whether it is awaited or not; await it to know.
+/// A pending commit. It is sent whether or not it is awaited; await it to get the result.
 ///
 /// Cancel-safe: dropped, the commit goes on.
 #[derive(Debug)]
@@ -72,7 +70,7 @@ pub struct Committing {
 }
 
 impl Committing {
-    /// Does not wait for the outcome, which a later commit makes up for.
+    /// Lets the commit run without waiting for it. If it fails, a later commit covers its offsets.
     pub fn in_background(self) {}
 }
 

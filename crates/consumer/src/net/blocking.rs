@@ -10,9 +10,8 @@ use tokio::time::timeout;
 
 /// A [`Consumer`] whose methods block. They must not be called from within a tokio runtime.
 ///
-/// Methods of [`Consumer`] that need no waiting (`subscribe`, `assign`, `seek`, `pause` ...) are this
-/// one's as well; the others are for [`BlockingConsumer::wait`], where there is none of the same name
-/// here.
+/// The synchronous methods of [`Consumer`] (`subscribe`, `assign`, `seek`, `pause` ...) are available through `Deref`.
+/// For an async method without a blocking version here, pass its future to [`BlockingConsumer::wait`].
 ///
 /// ```no_run
 /// use headwater_consumer::{BlockingConsumer, ConsumerConfig};
@@ -30,12 +29,12 @@ use tokio::time::timeout;
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 ///
-/// The thread keeps the membership in the group while the program works on records. Callbacks (a
-/// [`RebalanceListener`](super::RebalanceListener), interceptors) may block, too, as clients of databases
-/// and the blocking producer do.
+/// The background thread keeps the group membership alive while the program processes records. Callbacks (a
+/// [`RebalanceListener`](super::RebalanceListener), interceptors) may block too, e.g. on a database client or the
+/// blocking producer.
 ///
-/// Dropped without [`BlockingConsumer::close`], the consumer commits nothing more, and the group notices by
-/// its silence that it has gone. That never blocks, so it may happen anywhere.
+/// If it is dropped without [`BlockingConsumer::close`], the consumer commits nothing more, and the group removes it
+/// when its session times out. Dropping never blocks, so it is safe anywhere.
 #[derive(Debug)]
 pub struct BlockingConsumer {
     consumer: Consumer,
@@ -46,7 +45,7 @@ impl BlockingConsumer {
     /// Starts a consumer and its thread.
     ///
     /// # Errors
-    /// Settings that cannot work, or a system that gives no thread.
+    /// The settings are invalid, or the thread cannot be started.
     pub fn new(config: ConsumerConfig) -> Result<Self, ConfigError> {
         Self::with_security(config, Security::default())
     }
@@ -64,7 +63,7 @@ impl BlockingConsumer {
         Ok(Self { consumer, runtime })
     }
 
-    /// A consumer from the settings of a client's file, those of [`Security`] included.
+    /// Creates a consumer from client properties, including those of [`Security`].
     ///
     /// # Errors
     /// As [`Security::with_config`] and [`BlockingConsumer::new`].
@@ -79,7 +78,7 @@ impl BlockingConsumer {
     /// The next records, see [`Consumer::poll_batch`]; `None` where none came in time.
     ///
     /// # Errors
-    /// Whatever keeps the consumer from reading; the next call goes on with other partitions.
+    /// Any error that prevents reading. The next call continues with the other partitions.
     pub fn poll_batch(&mut self, within: Duration) -> Result<Option<Batch>, ConsumerError> {
         let batch = async { timeout(within, self.consumer.poll_batch()).await };
         self.runtime.wait(batch).ok().transpose()
@@ -94,10 +93,10 @@ impl BlockingConsumer {
         self.runtime.wait(record).ok().transpose()
     }
 
-    /// Commits everything that was read and waits until the group has it, see [`Consumer::commit`].
+    /// Commits all records that were read, and waits for the confirmation, see [`Consumer::commit`].
     ///
     /// # Errors
-    /// Why the group did not take it.
+    /// The commit failed.
     pub fn commit(&mut self) -> Result<(), ConsumerError> {
         let committing = self.consumer.commit();
         self.runtime.wait(committing)
@@ -108,11 +107,10 @@ impl BlockingConsumer {
         self.runtime.wait(future)
     }
 
-    /// Commits what was read, where the consumer does that by itself, and leaves the group, see
-    /// [`Consumer::close`].
+    /// Commits the records that were read if auto-commit is on, and leaves the group, see [`Consumer::close`].
     ///
     /// # Errors
-    /// What became of the last commit. The group is left all the same.
+    /// The final commit failed. The consumer still leaves the group.
     pub fn close(self) -> Result<(), ConsumerError> {
         self.runtime.wait(self.consumer.close())
     }

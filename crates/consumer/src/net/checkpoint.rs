@@ -49,7 +49,7 @@ impl TopicIdentity {
         Ok(Self::new(cluster.cluster_id().unwrap_or_default(), found.id))
     }
 
-    /// Takes the cluster of `stored`, if a mirror has copied the topic from there.
+    /// Adopts the cluster id of `stored` if the topic was mirrored from that cluster.
     async fn or_source(
         self,
         stored: Self,

@@ -10,8 +10,8 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How a consumer finds its cluster, and how it reads. Every setting has the Java client's meaning
-/// and default; the most used ones have a method, all are fields of the two parts.
+/// A consumer's connection and read settings. Each has the Java client's meaning and default. The common ones have a
+/// builder method, and all are fields of `client` or `settings`.
 ///
 /// ```
 /// use headwater_consumer::{ConsumerConfig, OffsetReset};
@@ -32,11 +32,11 @@ use std::time::Duration;
 /// ```
 #[derive(Clone, Debug)]
 pub struct ConsumerConfig {
-    /// Connections: where, how long, how often.
+    /// Connection settings: addresses, timeouts and retries.
     pub client: ClientConfig,
-    /// Reading, and the group.
+    /// Fetch and group settings.
     pub settings: Settings,
-    /// What was said of a group before it was named.
+    /// Group settings that were given before `group.id`.
     pub(super) nameless: Option<GroupSettings>,
 }
 
@@ -60,10 +60,10 @@ impl FromStr for ConsumerConfig {
 }
 
 impl ConsumerConfig {
-    /// The defaults, for a cluster that is found at `host:port`, several with commas.
+    /// The default settings. `bootstrap` is a comma-separated list of `host:port` addresses.
     ///
     /// # Errors
-    /// [`ConfigError::Bootstrap`] where that is no address.
+    /// [`ConfigError::Bootstrap`] if an address is invalid.
     pub fn new(bootstrap: &str) -> Result<Self, ConfigError> {
         Ok(Self {
             // A consumer keeps idle connections longer than an admin client.
@@ -76,19 +76,19 @@ impl ConsumerConfig {
         })
     }
 
-    /// Reads Java's names and values, as in a `consumer.properties`. What only makes sense in a JVM
-    /// (deserializers, JMX) is passed over. Without `group.protocol`, settings that only
-    /// the classic protocol knows, like `partition.assignment.strategy`, choose that one.
+    /// Reads Java's names and values, as in a `consumer.properties`. JVM-only settings (deserializers, JMX) are
+    /// ignored. If `group.protocol` is not set, a classic-only setting such as `partition.assignment.strategy` selects
+    /// the classic protocol.
     ///
     /// # Errors
-    /// The first property that is unknown or has no such value.
+    /// The first property that is unknown or has an invalid value.
     pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigError> {
         properties::read(properties)
     }
 
-    /// Has somebody see records and commits (`interceptor.classes`).
+    /// Adds an interceptor for records and commits (`interceptor.classes`).
     #[must_use]
     pub fn interceptor(mut self, interceptor: impl ConsumerInterceptor) -> Self {
         self.settings.interceptors.push(Arc::new(interceptor));
@@ -109,7 +109,7 @@ impl ConsumerConfig {
         self
     }
 
-    /// The group's settings, also while it has no name: then they wait for one.
+    /// The group's settings. Until `group.id` is set, they are kept in `nameless`.
     pub(super) fn group_settings(&mut self) -> &mut GroupSettings {
         match &mut self.settings.group {
             Some(group) => group,
@@ -117,33 +117,31 @@ impl ConsumerConfig {
         }
     }
 
-    /// Shares partitions by this protocol (`group.protocol`). Without a group it means nothing, as the
-    /// other settings of groups.
+    /// Sets the group protocol (`group.protocol`). Like the other group settings, it has no effect without a group.
     #[must_use]
     pub fn group_protocol(mut self, protocol: GroupProtocol) -> Self {
         self.group_settings().protocol = protocol;
         self
     }
 
-    /// Makes this a static member (`group.instance.id`): one that comes back under the same name within
-    /// the session timeout has its partitions again, and the others notice nothing. Each member needs a
-    /// name of its own.
+    /// Makes this a static member (`group.instance.id`). If it returns with the same id within the session timeout, it
+    /// gets its partitions back without a rebalance. Each member needs a unique id.
     #[must_use]
     pub fn group_instance_id(mut self, id: impl Into<String>) -> Self {
         self.group_settings().instance_id = Some(id.into());
         self
     }
 
-    /// After such a silence the group takes the member for gone (`session.timeout.ms`). Only the classic
-    /// protocol lets members say that; with the new one it is the group's own config.
+    /// The group removes a member after this long without a heartbeat (`session.timeout.ms`). It applies only to the
+    /// classic protocol; with KIP-848 it is a group config.
     #[must_use]
     pub fn session_timeout(mut self, timeout: Duration) -> Self {
         self.group_settings().session_timeout_ms = as_i32(timeout.as_millis());
         self
     }
 
-    /// How often a member of the classic protocol says that it is there (`heartbeat.interval.ms`): several
-    /// times within the session timeout.
+    /// The heartbeat interval in the classic protocol (`heartbeat.interval.ms`). Several heartbeats should fit into the
+    /// session timeout.
     #[must_use]
     pub fn heartbeat_interval(mut self, interval: Duration) -> Self {
         let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);
@@ -151,7 +149,7 @@ impl ConsumerConfig {
         self
     }
 
-    /// An application that asks for no records so long leaves the group (`max.poll.interval.ms`).
+    /// A consumer that is not polled for this long leaves the group (`max.poll.interval.ms`).
     #[must_use]
     pub fn poll_interval_max(mut self, interval: Duration) -> Self {
         let interval_ms = u64::try_from(interval.as_millis()).unwrap_or(u64::MAX);
@@ -166,7 +164,7 @@ impl ConsumerConfig {
         self
     }
 
-    /// A broker answers when it has so many bytes of records (`fetch.min.bytes`), or after
+    /// A broker answers a fetch once it has this many bytes of records (`fetch.min.bytes`), or after
     /// [`ConsumerConfig::fetch_wait_max`].
     #[must_use]
     pub fn fetch_min_bytes(mut self, bytes: usize) -> Self {
@@ -181,14 +179,14 @@ impl ConsumerConfig {
         self
     }
 
-    /// Bytes of records in one answer (`fetch.max.bytes`); a single batch may be larger.
+    /// The maximum bytes of records in a fetch response (`fetch.max.bytes`); a single batch may be larger.
     #[must_use]
     pub fn fetch_max_bytes(mut self, bytes: usize) -> Self {
         self.settings.fetch_max_bytes = as_i32(bytes);
         self
     }
 
-    /// The same for each partition in it (`max.partition.fetch.bytes`).
+    /// The maximum bytes per partition in a fetch response (`max.partition.fetch.bytes`).
     #[must_use]
     pub fn partition_fetch_bytes(mut self, bytes: usize) -> Self {
         self.settings.partition_fetch_bytes = as_i32(bytes);
@@ -209,7 +207,7 @@ impl ConsumerConfig {
         self
     }
 
-    /// Commits what is done that often by itself (`auto.commit.interval.ms`), or never
+    /// Sets the auto-commit interval (`auto.commit.interval.ms`). `None` disables auto-commit
     /// (`enable.auto.commit=false`).
     #[must_use]
     pub fn auto_commit(mut self, every: Option<Duration>) -> Self {
@@ -218,8 +216,8 @@ impl ConsumerConfig {
         self
     }
 
-    /// Sets the consumer up for transactions that commit its offsets: it reads only committed records, and commits nothing
-    /// by itself.
+    /// Configures the consumer for committing its offsets in transactions: it reads only committed records, and
+    /// auto-commit is off.
     #[must_use]
     pub fn for_transactions(self) -> Self {
         self.isolation(Isolation::ReadCommitted).auto_commit(None)
@@ -232,7 +230,7 @@ impl ConsumerConfig {
         self
     }
 
-    /// Gives at most so many records at a time (`max.poll.records`).
+    /// The maximum number of records per poll (`max.poll.records`).
     #[must_use]
     pub fn poll_records_max(mut self, count: usize) -> Self {
         self.settings.poll_records_max = count;
@@ -264,7 +262,7 @@ impl ConsumerConfig {
     }
 }
 
-/// What is more than the protocol can say means as much as it can.
+/// Saturates at `i32::MAX`, the largest value that the protocol can carry.
 fn as_i32(value: impl TryInto<i32>) -> i32 {
     value.try_into().unwrap_or(i32::MAX)
 }

@@ -37,19 +37,19 @@ use tracing::Instrument;
 /// # }
 /// ```
 ///
-/// Asking for more records says that those before are done: then their offsets are committed every
-/// `auto.commit.interval.ms`, and their partitions may go to other members. Work that goes on longer
-/// has an [`Ack`].
+/// Polling again marks the earlier records as processed. Their offsets are then committed every
+/// `auto.commit.interval.ms`, and their partitions may move to other members. Use an [`Ack`] for work that outlasts the
+/// next poll.
 ///
-/// The runtime's threads send its heartbeats, too. Work that computes or blocks for seconds belongs into
-/// [`tokio::task::block_in_place`] or `spawn_blocking`, or the group may take it for dead.
+/// The runtime's threads also send its heartbeats. Run work that computes or blocks for seconds in
+/// [`tokio::task::block_in_place`] or `spawn_blocking`, or the group may consider the member dead.
 ///
 /// Dropping a consumer never blocks: it leaves its group in the background, as long as the runtime
 /// runs. [`Consumer::close`] waits for that, and for the last commit.
 pub struct Consumer {
     handle: ConsumerHandle,
     listener: Option<Listener>,
-    /// The group's partitions, as far as the listener has heard.
+    /// The assigned partitions, as last reported to the listener.
     heard: BTreeSet<TopicPartition>,
     /// Whether the core believes that the application waits for records.
     waiting: bool,
@@ -62,7 +62,7 @@ impl Consumer {
     /// connected yet.
     ///
     /// # Errors
-    /// Settings that cannot work, or no runtime.
+    /// The settings are invalid, or there is no tokio runtime.
     pub fn new(config: ConsumerConfig) -> Result<Self, ConfigError> {
         Self::with_security(config, Security::default())
     }
@@ -75,7 +75,7 @@ impl Consumer {
         Self::start(config, security, Callbacks::AreQuick)
     }
 
-    /// A consumer from the settings of a client's file, those of [`Security`] included.
+    /// Creates a consumer from client properties, including those of [`Security`].
     ///
     /// # Errors
     /// As [`Security::with_config`] and [`Consumer::new`].
@@ -98,8 +98,7 @@ impl Consumer {
         Ok(Self::start_on(client, config.settings, callbacks))
     }
 
-    /// A consumer on a client that exists: they share what is known of the cluster. Must be called
-    /// within a tokio runtime.
+    /// A consumer that shares an existing client's metadata. Must be called within a tokio runtime.
     pub fn on(client: Client, settings: Settings) -> Self {
         Self::start_on(client, settings, Callbacks::AreQuick)
     }
@@ -116,7 +115,7 @@ impl Consumer {
         let (records_max, seed) = (settings.poll_records_max.max(1), settings.seed);
         let isolation = settings.isolation;
         let shared = Arc::new(Shared::new(client, settings, callbacks));
-        // Two consumers of one program differ by their seeds.
+        // The seed distinguishes the consumers of one program in the logs.
         let span = tracing::debug_span!("consumer", group = shared.group(), seed);
         tokio::spawn(run(Arc::clone(&shared)).instrument(span));
         Self {
@@ -129,18 +128,18 @@ impl Consumer {
         }
     }
 
-    /// What can be done with the consumer but reading, for other tasks and while a stream borrows it.
+    /// A handle for all operations except polling. Use it from other tasks, or while a stream borrows the consumer.
     pub fn handle(&self) -> ConsumerHandle {
         self.handle.clone()
     }
 
-    /// The client beneath.
+    /// The underlying client.
     pub fn client(&self) -> &Client {
         &self.handle.shared.client
     }
 
-    /// Shares the partitions of these topics with the other members of the group; replaces what was
-    /// subscribed to or assigned before.
+    /// Subscribes to these topics, whose partitions the group then assigns. Replaces any earlier subscription or
+    /// assignment.
     ///
     /// # Errors
     /// [`ConsumerError::NoGroup`]
@@ -151,10 +150,10 @@ impl Consumer {
         self.subscribe_to(Topics::Names(topics.into_iter().map(Into::into).collect()))
     }
 
-    /// The same for all topics whose whole name matches a regular expression, now and later.
+    /// Subscribes to all current and future topics whose whole name matches a regular expression.
     ///
     /// # Errors
-    /// [`ConsumerError::NoGroup`], or [`ConsumerError::Pattern`] where it is none.
+    /// [`ConsumerError::NoGroup`], or [`ConsumerError::Pattern`] if the pattern is invalid.
     pub fn subscribe_pattern(&mut self, pattern: &str) -> Result<(), ConsumerError> {
         self.subscribe_to(Topics::Pattern(Pattern::new(pattern)?))
     }
@@ -164,7 +163,7 @@ impl Consumer {
         self.handle.change(|core| core.subscribe(now_ms, topics))
     }
 
-    /// Reads these partitions and no others, without sharing them. What was read before is done.
+    /// Manually assigns exactly these partitions. Records that were read earlier count as processed.
     pub fn assign(
         &mut self,
         partitions: impl IntoIterator<Item = (impl Into<TopicPartition>, StartAt)>,
@@ -175,7 +174,7 @@ impl Consumer {
         self.handle.change(|core| core.assign(partitions));
     }
 
-    /// Reads these partitions beside those that were assigned before, which keep their fetched records. A subscription ends.
+    /// Adds partitions to the manual assignment; the existing ones keep their fetched records. Any subscription ends.
     pub fn assign_more(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
         let partitions: Vec<_> = partitions.into_iter().collect();
         if !self.handle.shared.state.lock().core.is_assigned() {
@@ -184,41 +183,41 @@ impl Consumer {
         self.handle.change(|core| core.assign_more(partitions));
     }
 
-    /// Stops reading a partition that was assigned, without a commit. The partitions of a subscription stay.
+    /// Removes a manually assigned partition, without a commit. It has no effect on a subscription.
     pub fn unassign(&mut self, partition: &TopicPartition) {
         self.handle.change(|core| core.unassign(partition));
     }
 
-    /// Gives all partitions up, and leaves the group. What was read is done: it is committed first, where
-    /// the consumer does that by itself.
+    /// Releases all partitions and leaves the group. Records that were read count as processed, and are committed first
+    /// if auto-commit is on.
     pub fn unsubscribe(&mut self) {
         self.let_go();
         self.handle.change(|core| core.unsubscribe());
     }
 
-    /// Has somebody hear of partitions that come and go.
+    /// Sets the listener for assigned, revoked and lost partitions.
     pub fn on_rebalance(&mut self, listener: impl RebalanceListener) {
         self.listener = Some(Listener::new(listener));
     }
 
-    /// The next records, of one partition: `max.poll.records` at most. What came before is done.
+    /// Returns up to `max.poll.records` records of one partition, and marks all earlier records as processed.
     ///
-    /// Cancel-safe: dropped before it ends, no record is lost.
+    /// Cancel-safe: if dropped early, no record is lost.
     ///
     /// # Errors
-    /// Whatever keeps the consumer from reading; the next call goes on with other partitions.
-    /// [`ConsumerError::NothingToRead`] before it was told what to read. A topic that does not exist is no
-    /// error for members of a group, who wait for it: there is a warning in the log.
+    /// Any error that prevents reading; the next call continues with the other partitions.
+    /// [`ConsumerError::NothingToRead`] without a subscription or assignment. A missing topic is not an error for a
+    /// group member, which logs a warning and waits for it.
     pub async fn poll_batch(&mut self) -> Result<Batch, ConsumerError> {
         let waiting = Waiting(self);
         let records_max = waiting.0.records_max;
         poll_fn(|cx| waiting.0.poll_records(cx, records_max)).await
     }
 
-    /// As [`Consumer::poll_batch`], but `None` if partitions are about to go or were lost. The consumer keeps those that go
-    /// until another kind of poll, so the caller can end its transaction first.
+    /// As [`Consumer::poll_batch`], but returns `None` if partitions are being revoked or were lost. The consumer keeps
+    /// revoked partitions until another poll method is called, so the caller can end its transaction first.
     ///
-    /// Cancel-safe: dropped before it ends, no record is lost.
+    /// Cancel-safe: if dropped early, no record is lost.
     ///
     /// # Errors
     /// As [`Consumer::poll_batch`].
@@ -228,8 +227,8 @@ impl Consumer {
         poll_fn(|cx| waiting.0.poll_next(cx, records_max, OnRevoke::Stop)).await
     }
 
-    /// The member in whose name a transaction commits this consumer's offsets. It waits while the group is sharing its
-    /// partitions anew.
+    /// The group metadata for committing this consumer's offsets in a transaction. Waits while the group is
+    /// rebalancing.
     ///
     /// Cancel-safe: it changes nothing.
     ///
@@ -247,14 +246,15 @@ impl Consumer {
         .await
     }
 
-    /// Seeks back after an aborted transaction. If the partitions were lost since the last records, nothing changes: they
-    /// come back at the group's offsets.
+    /// Seeks back after an aborted transaction. Does nothing if the partitions were lost since the last records,
+    /// because they then resume at the committed offsets.
     pub fn seek_unless_lost(&self, places: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
         self.handle.change(|core| core.seek_unless_lost(places));
     }
 
-    /// Seeks back after a transaction whose outcome is unknown. The group names its offsets when the transaction has ended. A
-    /// partition that has none goes to the offset that is given, whatever `auto.offset.reset` says.
+    /// Seeks to the committed offsets after a transaction whose outcome is unknown. The coordinator returns them once
+    /// the transaction has ended. A partition without one falls back to the given offset, regardless of
+    /// `auto.offset.reset`.
     pub fn seek_to_committed_or(&self, offsets: impl IntoIterator<Item = (TopicPartition, i64)>) {
         self.handle.change(|core| core.seek_to_committed_or(offsets));
     }
@@ -269,9 +269,9 @@ impl Consumer {
         self.handle.shared.state.lock().core.commits_by_itself()
     }
 
-    /// The next record. The one before is done.
+    /// Returns the next record, and marks the previous one as processed.
     ///
-    /// Cancel-safe: dropped before it ends, no record is lost.
+    /// Cancel-safe: if dropped early, no record is lost.
     ///
     /// # Errors
     /// As [`Consumer::poll_batch`].
@@ -280,18 +280,17 @@ impl Consumer {
         poll_fn(|cx| waiting.0.poll_record(cx)).await
     }
 
-    /// The records as a stream. Asking it for the next one says that those before are done: for work in
-    /// parallel there is [`Records::with_acks`].
+    /// The records as a stream. Polling for the next one marks the earlier ones as processed. For parallel processing,
+    /// use [`Records::with_acks`].
     pub fn records(&mut self) -> Records<'_> {
         Records::new(self)
     }
 
-    /// Says that a record is worked on beyond the next poll: nothing is committed past it until
-    /// [`Ack::done`]. Acks may be done in any order, by any task; one that is dropped instead has the
-    /// record read again.
+    /// Keeps a record in progress beyond the next poll: nothing is committed past it until [`Ack::done`]. Any task may
+    /// complete acks, in any order. Dropping one instead makes the consumer read the record again.
     ///
-    /// Ask for it before the next poll or commit, which say that the record is done. For a record whose
-    /// partition has gone to another member meanwhile the [`Ack`] is without effect.
+    /// Call this before the next poll or commit, which would mark the record as processed. The [`Ack`] has no effect if
+    /// the record's partition has moved to another member.
     ///
     /// ```no_run
     /// # async fn work(_: headwater_consumer::Record) {}
@@ -317,9 +316,8 @@ impl Consumer {
         self.handle.ack_later(record)
     }
 
-    /// Commits everything that was read, records with an [`Ack`] and those behind them excepted.
-    /// Await it to know that the group has it, or let it go its way
-    /// ([`Committing::in_background`]); commits arrive in the order in which they were begun.
+    /// Commits all records that were read, up to the first with an outstanding [`Ack`] in each partition. Await the
+    /// result, or call [`Committing::in_background`]. Commits are applied in the order in which they were started.
     pub fn commit(&mut self) -> Committing {
         self.handle.begin_commit(|core| {
             core.settle();
@@ -327,7 +325,7 @@ impl Consumer {
         })
     }
 
-    /// Commits these offsets: of each partition that of the next record to read.
+    /// Commits these offsets. Each is the offset of the next record to read.
     pub fn commit_offsets(
         &self,
         offsets: impl IntoIterator<Item = (TopicPartition, CommittedOffset)>,
@@ -335,7 +333,7 @@ impl Consumer {
         self.handle.commit_offsets(offsets)
     }
 
-    /// Goes on elsewhere in a partition.
+    /// Moves a partition's position.
     ///
     /// # Errors
     /// [`ConsumerError::NotAssigned`]
@@ -343,7 +341,7 @@ impl Consumer {
         self.handle.seek(partition, to)
     }
 
-    /// Gives no records of a partition until [`Consumer::resume`].
+    /// Stops delivering a partition's records until [`Consumer::resume`].
     ///
     /// # Errors
     /// [`ConsumerError::NotAssigned`]
@@ -351,7 +349,7 @@ impl Consumer {
         self.handle.pause(partition)
     }
 
-    /// Gives records of a paused partition again.
+    /// Resumes a paused partition.
     ///
     /// # Errors
     /// [`ConsumerError::NotAssigned`]
@@ -369,8 +367,7 @@ impl Consumer {
         self.handle.lag(partition)
     }
 
-    /// Reads what the consumer has counted, wherever that is wanted, and also while the consumer
-    /// waits for records.
+    /// A handle for reading the consumer's metrics from anywhere, even while the consumer is polling.
     ///
     /// ```no_run
     /// # fn example(consumer: &headwater_consumer::Consumer) {
@@ -383,8 +380,8 @@ impl Consumer {
         self.handle.meter()
     }
 
-    /// The first offsets whose records are at least that young, in milliseconds since 1970; `None`
-    /// where there is no such record. The partitions need not be assigned.
+    /// For each partition, the first offset whose timestamp is at least the given one, in milliseconds since 1970;
+    /// `None` if there is no such record. The partitions need not be assigned.
     ///
     /// Cancel-safe: it changes nothing.
     ///
@@ -397,7 +394,7 @@ impl Consumer {
         self.handle.offsets_for_times(times).await
     }
 
-    /// What the group has committed; `None` where it has nothing.
+    /// The group's committed offsets; `None` for a partition without one.
     ///
     /// Cancel-safe: it changes nothing.
     ///
@@ -410,13 +407,13 @@ impl Consumer {
         self.handle.committed(partitions).await
     }
 
-    /// Ends the consumer: all that was read is done; it is committed, where the consumer does that
-    /// by itself, and the group is left.
+    /// Closes the consumer: marks all records that were read as processed, commits them if auto-commit is on, and
+    /// leaves the group.
     ///
-    /// Dropped before it ends, the rest happens in the background.
+    /// If the future is dropped early, closing continues in the background.
     ///
     /// # Errors
-    /// What became of the last commit. The group is left all the same.
+    /// The final commit failed. The consumer still leaves the group.
     pub async fn close(mut self) -> Result<(), ConsumerError> {
         let commits = self.handle.shared.state.lock().core.commits_by_itself();
         let committing = commits.then(|| self.commit());
@@ -438,9 +435,8 @@ impl Consumer {
         outcome
     }
 
-    /// The application gives up whatever it reads, and has done with what it got.
+    /// Marks the delivered records as processed, and notifies the listener that all partitions are revoked.
     fn let_go(&mut self) {
-        // As when it asks for more.
         self.settle();
         let heard: Vec<_> = std::mem::take(&mut self.heard).into_iter().collect();
         if !heard.is_empty()
@@ -454,8 +450,8 @@ impl Consumer {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Result<Record, ConsumerError>> {
-        // The rest stays with the core, which then knows what the application has, and can pause
-        // it, take it away, or commit up to it.
+        // Take only one record. The rest stays in the core, which then knows the exact position for a pause, a
+        // revocation or a commit.
         if !self.handle.shared.is_intercepted() {
             let now_ms = self.handle.shared.client.now_ms();
             if let Some(record) = self.handle.shared.state.lock().core.read_on(now_ms) {
@@ -513,7 +509,7 @@ impl Consumer {
                     let source = fetched.source().clone();
                     match taken {
                         Ok(mut records) => {
-                            // Room was made for more.
+                            // An exhausted fetch frees prefetch space, so the task is woken to fetch more.
                             let exhausted = fetched.is_exhausted();
                             let figures = &self.handle.shared.figures;
                             figures.records.add(records.len());
@@ -552,7 +548,7 @@ impl Consumer {
                     self.go();
                     return Poll::Ready(Err(error));
                 }
-                // Left above.
+                // Unreachable: this case returned above.
                 Next::Nothing => {}
             }
         }
@@ -570,7 +566,7 @@ impl Consumer {
         }
     }
 
-    /// The application has done with what it got, but for records with an ack.
+    /// Marks all delivered records as processed, except those with an outstanding ack.
     pub(super) fn settle(&self) {
         self.handle.shared.state.lock().core.settle();
     }
@@ -584,12 +580,12 @@ impl Consumer {
     }
 }
 
-/// How a poll treats the news that partitions go.
+/// How a poll handles revoked or lost partitions.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum OnRevoke {
-    /// It tells the listener, and lets them go.
+    /// It notifies the listener, and releases them.
     GoOn,
-    /// It ends, and leaves the news to a later poll.
+    /// It returns, and leaves the event to a later poll.
     Stop,
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// Reads one; `None` for what Java refuses too, and for negative ones.
+/// Parses a duration. Returns `None` if it is negative, or if Java would reject it too.
 pub(super) fn parse(text: &str) -> Option<Duration> {
     let text = text.to_ascii_uppercase();
     let rest = text.strip_prefix('P')?;

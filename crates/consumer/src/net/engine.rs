@@ -1,8 +1,7 @@
-//! The consumer's task: it asks the core what to do, does it, and wakes whoever waits.
+//! The consumer's task. It polls the core, performs its actions, and wakes the waiting callers.
 //!
-//! Everything that is under way is polled by this one task, so that an answer goes from the
-//! connection to the application with one stop between them. The core's lock is never held across
-//! an await.
+//! This one task polls all calls in flight, so a response makes only one hop between the connection and the
+//! application. The core's lock is never held across an await.
 
 use super::meter::Figures;
 use crate::calls::{Lanes, carry_out};
@@ -24,23 +23,23 @@ use std::task::{Poll, Waker};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{Notify, oneshot};
 
-/// Bytes of records that are handed over before more are asked for.
+/// A fetch response up to this size is handed to the application before the next fetch is sent.
 const FEW_RECORDS_BYTES: usize = 4 << 10;
 
-/// What the application's callbacks may do with the thread that they are called on.
+/// Whether the application's callbacks may block their thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Callbacks {
     /// They belong to an asynchronous program, and are quick.
     AreQuick,
-    /// They belong to a program without a runtime, which need not know that there is one. The runtime has
-    /// several threads.
+    /// They belong to a blocking program, which need not know about the runtime. The runtime is the multi-threaded
+    /// kind.
     MayBlock,
 }
 
 /// What the handle and the task share.
 pub(super) struct Shared {
     pub(super) state: Mutex<State>,
-    /// The application has done something that the task must look at.
+    /// Wakes the task after the application has changed the core.
     pub(super) changed: Notify,
     pub(super) client: Client,
     interceptors: Vec<Arc<dyn ConsumerInterceptor>>,
@@ -51,15 +50,15 @@ pub(super) struct Shared {
 
 pub(super) struct State {
     pub(super) core: core::Consumer,
-    /// Who waits for records.
+    /// The waker of a poll that waits for records.
     pub(super) reader: Option<Waker>,
-    /// Waits for the end of a rebalance.
+    /// The waker of a `group_member` call that waits for a rebalance to end.
     pub(super) awaits_member: Option<Waker>,
-    /// Who waits for commits.
+    /// The result channel of each pending commit.
     pub(super) commits: BTreeMap<CommitId, oneshot::Sender<Result<(), ConsumerError>>>,
     /// The task has ended.
     pub(super) finished: bool,
-    /// Who waits for that.
+    /// The waker of a `close` call that waits for the task to end.
     pub(super) closer: Option<Waker>,
 }
 
@@ -92,11 +91,12 @@ impl Shared {
         self.group.as_deref()
     }
 
-    /// Has the application's own code run.
+    /// Runs an application callback.
     pub(super) fn call_out(&self, callback: impl FnOnce()) {
         match self.callbacks {
             Callbacks::AreQuick => callback(),
-            // A runtime of its own, say a database client's, would panic within ours.
+            // Without `block_in_place`, a callback with its own runtime, such as a database client, would panic inside
+            // ours.
             Callbacks::MayBlock => tokio::task::block_in_place(callback),
         }
     }
@@ -112,7 +112,7 @@ impl Shared {
         }
     }
 
-    /// A commit of these offsets has come to that.
+    /// Counts a successful commit, and passes the stored offsets to the interceptors.
     fn note_commit(
         &self,
         mut offsets: BTreeMap<PartitionKey, CommittedOffset>,
@@ -130,12 +130,12 @@ impl Shared {
         self.call_out(|| self.interceptors.iter().for_each(|one| one.on_commit(&offsets)));
     }
 
-    /// Tells those who wait what there is for them; says whether somebody did.
+    /// Delivers commit results and wakes the waiting callers. Returns whether a poll or a commit was waiting.
     fn tell(&self) -> bool {
         let mut waited = false;
         let mut state = self.state.lock();
         for (id, outcome) in state.core.take_committed() {
-            // A commit that nobody waits for is one that nobody waits for.
+            // Some commits, such as automatic ones, have no waiter.
             if let Some(waiter) = state.commits.remove(&id) {
                 waited |= waiter.send(outcome).is_ok();
             }
@@ -161,7 +161,7 @@ impl Shared {
     }
 }
 
-/// However the task ends, nobody waits for it for ever.
+/// Wakes all waiters however the task ends, so that none waits forever.
 struct LastRites(Arc<Shared>);
 
 impl Drop for LastRites {
@@ -170,7 +170,7 @@ impl Drop for LastRites {
         state.finished = true;
         state.core.close();
         let wakers = [state.reader.take(), state.closer.take(), state.awaits_member.take()];
-        // Whoever waits for a commit learns from the closed channel.
+        // Dropping the senders fails the pending commits.
         let commits = std::mem::take(&mut state.commits);
         drop(state);
         drop(commits);
@@ -190,7 +190,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         group_id: shared.group.as_deref().map(Arc::from),
     };
     let mut under_way = UnderWay::default();
-    // Kept for interceptors only; one commit is under way at a time.
+    // The offsets of the one commit in flight, kept only for the interceptors.
     let mut committing = BTreeMap::new();
     loop {
         let until_ms = loop {
@@ -244,7 +244,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Whether an answer brought records, but so few that it does not pay to ask for more at once.
+/// Whether a fetch response is so small that an immediate next fetch is not worthwhile.
 fn has_few_records(outcome: &Outcome) -> bool {
     let Outcome::Fetched(_, Ok(answer)) = outcome else { return false };
     let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
@@ -252,19 +252,20 @@ fn has_few_records(outcome: &Outcome) -> bool {
     records.map(Records::length).sum::<usize>() <= FEW_RECORDS_BYTES
 }
 
-/// Lets the application, which was just woken, have its turn with the records.
+/// Lets the application, which was just woken, run and take its records.
 async fn give_way(has_few_records: bool) {
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
-        // Only one of the two can go on. At the end of a log the application's next step counts more
-        // than the next request; elsewhere the broker is to work while the application does.
+        // With one thread, either this task or the application runs. At the log end, yield, because the application's
+        // latency matters more. Otherwise send the next fetch first, so that the broker works while the application
+        // does.
         if has_few_records {
             tokio::task::yield_now().await;
         }
         return;
     }
-    // Tokio has the application run next on this thread, for as long as it likes, and wakes another
-    // thread only for a task that can be had: this one, which has heartbeats to send. One that
-    // yields would wait here for the application.
+    // Tokio runs the application next on this thread, for as long as it likes, and wakes another thread only for a task
+    // that can be stolen. Waking itself makes this task stealable, so that its heartbeats continue. With `yield_now` it
+    // would wait for the application.
     let mut has_waited = false;
     poll_fn(|cx| {
         if std::mem::replace(&mut has_waited, true) {
@@ -276,7 +277,7 @@ async fn give_way(has_few_records: bool) {
     .await;
 }
 
-/// What the core copes with is told here; what it does not, the application gets.
+/// Logs an outcome. Errors that the core cannot recover from also reach the application.
 fn note(outcome: &Outcome) {
     match outcome {
         Outcome::Refreshed(Err(error)) => tracing::warn!(%error, "no metadata"),
@@ -303,7 +304,7 @@ fn note(outcome: &Outcome) {
             }
         }
         Outcome::Group(_, Ok(answer)) => tracing::trace!(?answer, "the coordinator answered"),
-        // Contents of records are nobody's business.
+        // Never log record contents.
         Outcome::Fetched(broker, Ok(_)) => tracing::trace!(%broker, "a broker answered"),
         Outcome::Refreshed(Ok(())) => tracing::trace!("the metadata is there"),
     }

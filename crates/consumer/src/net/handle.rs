@@ -1,4 +1,4 @@
-//! What may be done with a consumer from elsewhere while it is read from.
+//! Controls a consumer from other code while it is being polled.
 
 use super::ack::{Ack, Committing};
 use super::engine::Shared;
@@ -13,11 +13,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::oneshot;
 
-/// Everything that can be done with a [`Consumer`](super::Consumer) but reading: for the callbacks of a
-/// [`RebalanceListener`](super::RebalanceListener), for code that reads a stream, and for other tasks.
-/// Made by [`Consumer::handle`](super::Consumer::handle); clones are of the same consumer.
+/// All operations of a [`Consumer`](super::Consumer) except polling: for the callbacks of a
+/// [`RebalanceListener`](super::RebalanceListener), for code that reads a stream, and for other tasks. Created by
+/// [`Consumer::handle`](super::Consumer::handle); clones refer to the same consumer.
 ///
-/// A handle keeps no consumer alive: once that is closed or dropped, commits come to
+/// A handle does not keep its consumer alive. Once that is closed or dropped, commits fail with
 /// [`ConsumerError::Closed`].
 ///
 /// ```no_run
@@ -45,17 +45,16 @@ pub struct ConsumerHandle {
 }
 
 impl ConsumerHandle {
-    /// Commits everything that is done: records that were given out before the last poll, and those
-    /// whose [`Ack`] says so. In a [`RebalanceListener`](super::RebalanceListener) that is all that was
-    /// read.
+    /// Commits all processed records: those delivered before the last poll, and those whose [`Ack`] is done. In a
+    /// [`RebalanceListener`](super::RebalanceListener), that covers all records that were read.
     ///
-    /// Await it to know that the group has it, or let it go its way
-    /// ([`Committing::in_background`]); commits arrive in the order in which they were begun.
+    /// Await the result, or call [`Committing::in_background`]. Commits are applied in the order in which they were
+    /// started.
     pub fn commit(&self) -> Committing {
         self.begin_commit(|core| core.commit())
     }
 
-    /// Commits these offsets: of each partition that of the next record to read.
+    /// Commits these offsets. Each is the offset of the next record to read.
     pub fn commit_offsets(
         &self,
         offsets: impl IntoIterator<Item = (TopicPartition, CommittedOffset)>,
@@ -64,7 +63,7 @@ impl ConsumerHandle {
         self.begin_commit(|core| core.commit_offsets(offsets))
     }
 
-    /// Goes on elsewhere in a partition. Records that were fetched already are not given out any more.
+    /// Moves a partition's position, and discards its prefetched records.
     ///
     /// # Errors
     /// [`ConsumerError::NotAssigned`], or [`ConsumerError::NegativeOffset`].
@@ -72,7 +71,7 @@ impl ConsumerHandle {
         self.change(|core| core.seek(partition, to))
     }
 
-    /// Gives no records of a partition until [`ConsumerHandle::resume`].
+    /// Stops delivering a partition's records until [`ConsumerHandle::resume`].
     ///
     /// # Errors
     /// [`ConsumerError::NotAssigned`]
@@ -80,7 +79,7 @@ impl ConsumerHandle {
         self.change(|core| core.pause(partition, true))
     }
 
-    /// Gives records of a paused partition again.
+    /// Resumes a paused partition.
     ///
     /// # Errors
     /// [`ConsumerError::NotAssigned`]
@@ -88,8 +87,7 @@ impl ConsumerHandle {
         self.change(|core| core.pause(partition, false))
     }
 
-    /// Says that a record is worked on beyond the next poll, see
-    /// [`Consumer::ack_later`](super::Consumer::ack_later).
+    /// Keeps a record in progress beyond the next poll, see [`Consumer::ack_later`](super::Consumer::ack_later).
     pub fn ack_later(&self, record: &Record) -> Ack {
         Ack::new(&self.shared, record)
     }
@@ -105,16 +103,15 @@ impl ConsumerHandle {
         self.shared.state.lock().core.position(partition)
     }
 
-    /// Names the present reading of a partition. A program that works on a batch for long compares the number
-    /// before it seeks back into the batch: if the number has changed, the group may have committed more than
-    /// the program knows. Each seek changes the number, and so does the group when it takes the partition
-    /// away and gives it back. `None` if the partition is not assigned, or the last poll has said that it
-    /// goes to another member.
+    /// A generation number for the current pass over a partition. It changes with each seek, and when the partition is
+    /// taken away and assigned again. Before seeking back into a long-running batch, check that it is unchanged;
+    /// otherwise the group may have committed further than the program knows. `None` if the partition is not assigned,
+    /// or the last poll reported its revocation.
     pub fn reading(&self, partition: &TopicPartition) -> Option<u64> {
         self.shared.state.lock().core.reading(partition)
     }
 
-    /// Whether an error has stopped a partition until [`ConsumerHandle::seek`]. A poll tells that error only once.
+    /// Whether an error has stopped a partition until [`ConsumerHandle::seek`]. A poll returns that error only once.
     pub fn needs_seek(&self, partition: &TopicPartition) -> bool {
         self.shared.state.lock().core.needs_seek(partition)
     }
@@ -124,21 +121,20 @@ impl ConsumerHandle {
         self.shared.state.lock().core.lag(partition)
     }
 
-    /// The partitions that cannot be read now, with the last answer of their broker. The consumer goes on
-    /// trying, so a program that waits can tell its user why. Most refusals last for a moment only, while
-    /// a partition gets another leader.
+    /// The partitions that cannot be read now, each with its broker's last error. The consumer keeps retrying; a
+    /// waiting program can use this to tell its user why. Most of these errors are brief and come from a leader change.
     pub fn refused_partitions(&self) -> BTreeMap<TopicPartition, Refusal> {
         self.shared.state.lock().core.refused_partitions()
     }
 
-    /// Why the group's coordinator does not serve the group now, as of its last answer; `None` while it
-    /// does. The consumer goes on trying. This lasts for a moment while a broker starts, and until a repair
-    /// where the group's partition of `__consumer_offsets` is damaged.
+    /// Why the coordinator is not serving the group, according to its last response; `None` if it is. The consumer
+    /// keeps retrying. This is brief while a broker starts, but lasts until a repair if the group's partition of
+    /// `__consumer_offsets` is damaged.
     pub fn unserved_group(&self) -> Option<ConsumerError> {
         self.shared.state.lock().core.unserved_group().cloned()
     }
 
-    /// Reads what the consumer has counted.
+    /// A handle for reading the consumer's metrics.
     pub fn meter(&self) -> Meter {
         Meter { shared: Arc::clone(&self.shared) }
     }
@@ -166,7 +162,7 @@ impl ConsumerHandle {
         found.collect()
     }
 
-    /// What the group has committed; `None` where it has nothing.
+    /// The group's committed offsets; `None` for a partition without one.
     ///
     /// Cancel-safe: it changes nothing.
     ///

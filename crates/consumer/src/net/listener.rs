@@ -1,18 +1,17 @@
-//! Who hears of partitions that come and go.
+//! The rebalance listener.
 
 use super::handle::ConsumerHandle;
 use crate::core::{Rebalance, TopicPartition};
 use parking_lot::Mutex;
 
-/// Hears of partitions that come and go, with a handle on the consumer. It is called while the
-/// application waits for records, so no record of these partitions is being worked on but those with an
-/// [`Ack`](super::Ack).
+/// Callbacks for assignment changes, each with a handle to the consumer. They run during a poll, so no record of these
+/// partitions is being processed, except those with an [`Ack`](super::Ack).
 ///
-/// What it commits is there before another member reads on, be it with the group or in another system:
-/// partitions are let go when [`RebalanceListener::revoked`] has returned and the commits that it has
-/// begun are settled. So they need not be waited for.
+/// Offsets that it commits, to the group or to another system, are stored before another member resumes. Partitions are
+/// released only after [`RebalanceListener::revoked`] has returned and the commits that it started have completed, so
+/// it need not await them.
 ///
-/// This one keeps its offsets in a database of its own, together with what it makes of the records:
+/// This listener stores its offsets in a database, together with the results of processing:
 ///
 /// ```no_run
 /// use headwater_consumer::{ConsumerHandle, RebalanceListener, StartAt, TopicPartition};
@@ -40,25 +39,26 @@ use parking_lot::Mutex;
 /// }
 /// ```
 ///
-/// The callbacks hold up the task that reads, and with it the others of the group: they must come to an
-/// end soon. Waiting in them for a commit, which takes a thread of its own, is never needed.
+/// The callbacks block the polling task, and with it the rest of the group, so they must return quickly. They never
+/// need to wait for a commit, which would require another thread.
 pub trait RebalanceListener: Send + 'static {
-    /// These have come; their records follow. A [`ConsumerHandle::seek`] says from where.
+    /// These partitions were assigned, and their records follow. Call [`ConsumerHandle::seek`] to choose where they
+    /// start.
     fn assigned(&mut self, _consumer: &ConsumerHandle, _partitions: &[TopicPartition]) {}
 
-    /// These go, after this returns. Where nothing is committed by itself, this is the moment for
-    /// `consumer.commit().in_background()`: what is not committed is read again by the next member.
+    /// These partitions are released after this returns. Without auto-commit, call `consumer.commit().in_background()`
+    /// here, because the next owner reads uncommitted records again.
     fn revoked(&mut self, _consumer: &ConsumerHandle, _partitions: &[TopicPartition]) {}
 
-    /// These have gone, perhaps some time ago: the member was silent for too long, and others read
-    /// them already. Commits come to [`ConsumerError::Rebalanced`](crate::ConsumerError::Rebalanced) now.
+    /// These partitions were lost, perhaps some time ago: the member timed out, and others already read them. Commits
+    /// now fail with [`ConsumerError::Rebalanced`](crate::ConsumerError::Rebalanced).
     fn lost(&mut self, consumer: &ConsumerHandle, partitions: &[TopicPartition]) {
         self.revoked(consumer, partitions);
     }
 }
 
-/// The application's listener. The lock is never taken: it lets tasks share a consumer whose listener
-/// must not be shared.
+/// The application's listener. The mutex is never locked; it only makes the consumer `Sync` even if the listener is
+/// not.
 pub(super) struct Listener(Mutex<Box<dyn RebalanceListener>>);
 
 impl Listener {

@@ -1,4 +1,4 @@
-//! What a consumer counts: once an answer, not once a record.
+//! The consumer's metrics.
 
 use super::engine::Shared;
 use headwater_client::metrics::{Metric, Metrics};
@@ -30,16 +30,16 @@ impl Counter {
     }
 }
 
-/// Reads the figures of a consumer, also while that waits for records; made by
-/// [`Consumer::meter`](super::Consumer::meter). Clones read the same consumer.
+/// Reads a consumer's metrics, even while it is polling. Created by [`Consumer::meter`](super::Consumer::meter); clones
+/// read the same consumer.
 #[derive(Clone)]
 pub struct Meter {
     pub(super) shared: Arc<Shared>,
 }
 
 impl Meter {
-    /// What the consumer has counted so far, by the names of Java's client: records, bytes, lag,
-    /// commits, rebalances. See [`metrics`](headwater_client::metrics) for how to export it.
+    /// The consumer's metrics, named as in Java's client: records, bytes, lag, commits, rebalances. See
+    /// [`metrics`](headwater_client::metrics) for how to export them.
     pub fn metrics(&self) -> Metrics {
         let shared = &self.shared;
         let figures = &shared.figures;

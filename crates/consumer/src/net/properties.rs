@@ -10,7 +10,7 @@ use std::str::FromStr;
 type Set = fn(&mut ConsumerConfig, &str) -> Result<(), &'static str>;
 type SetOfGroup = fn(&mut GroupSettings, &str) -> Result<(), &'static str>;
 
-/// Every config that means something here, and what it does; those of all clients stand with them.
+/// The supported consumer configs, each with its setter. Configs common to all clients are in `CLIENT_SETTINGS`.
 const KNOWN: &[(&str, Set)] = &[
     ("client.rack", |config, value| {
         config.settings.rack = (!value.is_empty()).then(|| value.to_owned());
@@ -60,7 +60,7 @@ const KNOWN: &[(&str, Set)] = &[
     ("max.poll.interval.ms", |config, value| {
         number(value).map(|ms| config.settings.poll_interval_max_ms = ms)
     }),
-    // These two are always so; nobody must believe otherwise.
+    // These two settings are fixed. Reject the other value, so that the user is not misled.
     ("allow.auto.create.topics", |_, value| {
         if boolean(value)? { Err("false (consumers create no topics)") } else { Ok(()) }
     }),
@@ -69,7 +69,7 @@ const KNOWN: &[(&str, Set)] = &[
     }),
 ];
 
-/// The same for members of a group; they are looked at once the group is known.
+/// The configs of group members. They are applied once the group is known.
 const KNOWN_OF_GROUPS: &[(&str, SetOfGroup)] = &[
     ("group.instance.id", |group, value| {
         group.instance_id = Some(value.to_owned());
@@ -99,7 +99,7 @@ const KNOWN_OF_GROUPS: &[(&str, SetOfGroup)] = &[
     }),
 ];
 
-/// Those of them that only one protocol knows.
+/// The group configs that apply to only one group protocol.
 const KNOWN_OF_PROTOCOLS: &[(&str, GroupProtocol)] = &[
     ("group.remote.assignor", GroupProtocol::Consumer),
     ("heartbeat.interval.ms", GroupProtocol::Classic),
@@ -107,7 +107,7 @@ const KNOWN_OF_PROTOCOLS: &[(&str, GroupProtocol)] = &[
     ("session.timeout.ms", GroupProtocol::Classic),
 ];
 
-/// What Java programs set and nothing here needs.
+/// Configs that Java programs set. They are accepted and ignored here.
 const PASSED_OVER: &[&str] = &[
     "auto.include.jmx.reporter",
     "check.crcs",
@@ -144,7 +144,7 @@ pub(super) fn read<K: AsRef<str>, V: AsRef<str>>(
         } else if let Some((_, set)) = KNOWN.iter().find(|(known, _)| *known == name) {
             set(&mut config, value).map_err(wrong)?;
         } else if let Some((_, set)) = KNOWN_OF_GROUPS.iter().find(|(known, _)| *known == name) {
-            // A group that is none yet takes it as well as one that is.
+            // The group may not be known yet, so validate the value on placeholder settings.
             let mut group = GroupSettings::new("");
             set(&mut group, value).map_err(wrong)?;
             of_group.push((*set, value.to_owned()));
@@ -179,7 +179,7 @@ pub(super) fn read<K: AsRef<str>, V: AsRef<str>>(
     if !auto_commit {
         config.settings.auto_commit_ms = None;
     }
-    // Java's default is the classic protocol: a program that sets what only that one knows relies on it.
+    // Java defaults to the classic protocol, so a program that sets a classic-only config relies on that protocol.
     let protocol = protocol.or_else(|| Some(of_protocols.first()?.0)).unwrap_or_default();
     if let Some((_, error)) = of_protocols.into_iter().find(|(knows, _)| *knows != protocol) {
         return Err(error);
@@ -187,7 +187,7 @@ pub(super) fn read<K: AsRef<str>, V: AsRef<str>>(
     let group = config.group_settings();
     group.protocol = protocol;
     for (set, value) in of_group {
-        // Tried above.
+        // The value was validated above.
         let _ = set(group, &value);
     }
     config.settings.backoff = config.client.backoff;

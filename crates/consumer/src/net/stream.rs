@@ -7,16 +7,15 @@ use futures_core::Stream;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
-/// The records of a consumer, one by one; made by [`Consumer::records`]. It never ends but with
-/// [`ConsumerError::Closed`].
+/// A stream of a consumer's records, returned by [`Consumer::records`]. It ends only after [`ConsumerError::Closed`].
 ///
-/// A record is done when the next one is asked for, and may be committed then. That is right for one at a
-/// time, as in `try_for_each`. **Whatever works on several at once** (`try_for_each_concurrent`,
-/// `buffered`, `buffer_unordered`) asks for the next one while the others are still worked on, and a
-/// crash would lose those: take [`Records::with_acks`] there.
+/// A record counts as processed, and may be committed, once the caller requests the next one. That suits sequential
+/// processing, as in `try_for_each`. **Concurrent combinators** (`try_for_each_concurrent`, `buffered`,
+/// `buffer_unordered`) request the next record while earlier ones are still in progress, so a crash would lose those.
+/// Use [`Records::with_acks`] with them.
 ///
-/// Dropping the stream loses nothing: the consumer goes on behind the last record that came out. A
-/// [`Consumer::handle`] taken before commits, seeks and pauses while the stream has the consumer.
+/// Dropping the stream loses nothing: the consumer resumes after the last record that the stream returned. To commit,
+/// seek or pause while the stream borrows the consumer, take a [`Consumer::handle`] beforehand.
 #[derive(Debug)]
 pub struct Records<'a> {
     consumer: &'a mut Consumer,
@@ -75,7 +74,7 @@ impl Drop for Records<'_> {
 
 /// The records of a consumer, each with its [`Ack`]; made by [`Records::with_acks`].
 ///
-/// A record is done when its ack says so, and not before: asking for the next one says nothing.
+/// A record counts as processed only when its ack is done. Requesting the next record does not mark it as processed.
 #[derive(Debug)]
 pub struct AckedRecords<'a> {
     records: Records<'a>,
@@ -90,7 +89,8 @@ impl Stream for AckedRecords<'_> {
             let record = record?;
             let consumer = &self.records.consumer;
             let ack = consumer.ack_later(&record);
-            // From now on only the ack holds it up: once that is done, a commit has it.
+            // From now on only the ack holds the record back. Once the ack is done, the next commit includes the
+            // record.
             consumer.settle();
             Ok((record, ack))
         }))

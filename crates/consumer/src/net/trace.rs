@@ -1,12 +1,12 @@
-//! The work on a record as part of the trace that it came with.
+//! Links the processing of a record to its producer's trace.
 
 use crate::core::Record;
 use tracing::Span;
 use tracing::field::{Empty, display};
 
 impl Record {
-    /// A span for the work on the record (target `headwater_consumer::process`, level debug), with
-    /// its place and the trace that its producer was in. Where nobody listens it costs nothing.
+    /// A span for processing the record (target `headwater_consumer::process`, level debug), with its topic, partition,
+    /// offset and the producer's trace. It costs nothing if the span is disabled.
     ///
     /// ```
     /// use tracing::Instrument;
@@ -17,7 +17,7 @@ impl Record {
     /// }
     /// ```
     ///
-    /// A layer that has traces of its own, as OpenTelemetry's, continues the producer's with
+    /// A layer with its own traces, such as OpenTelemetry's, can continue the producer's trace with
     /// [`Record::trace_context`].
     pub fn span(&self) -> Span {
         let span = tracing::debug_span!(

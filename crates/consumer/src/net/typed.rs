@@ -1,4 +1,4 @@
-//! A consumer whose records have types.
+//! A consumer that deserializes keys and values.
 
 use super::Consumer;
 use crate::core::{ConsumerError, Record, StartAt, Unreadable};
@@ -7,8 +7,8 @@ use std::marker::PhantomData;
 
 /// A [`Consumer`] that reads every key as a `K` and every value as a `V`.
 ///
-/// A record that is not in the format is handed out as [`TypedError::Unreadable`], and the consumer
-/// goes on behind it: one bad record stops nobody.
+/// A record that cannot be deserialized is returned as [`TypedError::Unreadable`], and the consumer continues after it.
+/// So one bad record does not stop the consumer.
 ///
 /// ```no_run
 /// # async fn example() -> Result<(), Box<dyn std::error::Error>> {
@@ -32,24 +32,24 @@ pub struct TypedConsumer<K, V> {
     types: PhantomData<fn() -> (K, V)>,
 }
 
-/// A record with its key and its value as types.
+/// A record with its deserialized key and value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TypedRecord<K, V> {
-    /// What it is about.
+    /// The deserialized key.
     pub key: K,
-    /// What it says.
+    /// The deserialized value.
     pub value: V,
-    /// Everything else: its place, time and headers.
+    /// The raw record, with its partition, offset, timestamp and headers.
     pub record: Record,
 }
 
-/// Why a [`TypedConsumer`] gives no record.
+/// An error of a [`TypedConsumer`].
 #[derive(Clone, Debug, PartialEq, thiserror::Error)]
 pub enum TypedError {
-    /// The record is not in the format. The next call goes on behind it.
+    /// The record cannot be deserialized. The next call continues after it.
     #[error("{0}")]
     Unreadable(#[from] Unreadable),
-    /// As without types.
+    /// An error of the underlying consumer.
     #[error("{0}")]
     Consumer(#[from] ConsumerError),
 }
@@ -70,14 +70,14 @@ where
     K: for<'a> Deserialize<'a>,
     V: for<'a> Deserialize<'a>,
 {
-    /// The next record. The one before is done.
+    /// Returns the next record, and marks the previous one as processed.
     ///
-    /// Cancel-safe: dropped before it ends, no record is lost.
+    /// Cancel-safe: dropping the future loses no record.
     ///
     /// # Errors
-    /// A record that is not in the format, which is done like any other when the next one is asked
-    /// for; or whatever keeps the consumer from reading. If the format's registry is unavailable, the
-    /// next call reads the same record again.
+    /// Any error of the underlying consumer, or a record that cannot be deserialized. The next call marks such a record
+    /// as processed, like any other. If the format's registry is unavailable, the next call reads the same record
+    /// again.
     pub async fn poll_one(&mut self) -> Result<TypedRecord<K, V>, TypedError> {
         let record = self.consumer.poll_one().await?;
         let read = Self::read(record);
@@ -89,13 +89,13 @@ where
         Ok(read?)
     }
 
-    /// The next records of one partition: `max.poll.records` at most, each read as it is taken.
-    /// What came before is done.
+    /// Returns up to `max.poll.records` records of one partition, deserialized lazily. Marks the earlier records as
+    /// processed.
     ///
-    /// Cancel-safe: dropped before it ends, no record is lost.
+    /// Cancel-safe: dropping the future loses no record.
     ///
     /// # Errors
-    /// Whatever keeps the consumer from reading.
+    /// Any error of the underlying consumer.
     pub async fn poll_batch(
         &mut self,
     ) -> Result<
@@ -113,7 +113,7 @@ where
 }
 
 impl<K, V> TypedConsumer<K, V> {
-    /// The consumer beneath, for everything that is not about reading records.
+    /// The underlying consumer, for all operations other than reading records.
     pub fn get_mut(&mut self) -> &mut Consumer {
         &mut self.consumer
     }

@@ -1,4 +1,4 @@
-//! Reading what is there now, and stopping.
+//! Reads up to the current end offsets, and then stops.
 
 use super::Consumer;
 use crate::core::{Batch, ConsumerError, Isolation, TopicPartition};
@@ -7,17 +7,17 @@ use headwater_client::core::admin::{ListOffsets, OffsetSpec};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// How often the positions are compared with the ends while no records come. They may move without any:
-/// the last offsets of a log may belong to a transaction.
+/// How often the positions are compared with the end offsets while no records arrive. A position can advance without
+/// records, because the last offsets of a log may belong to a transaction.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
-/// The records up to what was the end when it was made by [`Consumer::until_end`].
+/// Reads records up to the end offsets at the time of the call to [`Consumer::until_end`].
 #[derive(Debug)]
 pub struct UntilEnd<'a> {
     consumer: &'a mut Consumer,
-    /// Partitions that are not read to their end yet.
+    /// The end offsets of the partitions that are not fully read yet.
     ends: BTreeMap<TopicPartition, i64>,
-    /// Partitions that are, and have newer records.
+    /// Partitions that were paused because they reached their end offset and have newer records.
     paused: Vec<TopicPartition>,
 }
 
@@ -27,7 +27,7 @@ impl Consumer {
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// There is no such topic, or no broker says.
+    /// The topic does not exist, or no broker responds.
     pub async fn partitions(&self, topic: &str) -> Result<Vec<TopicPartition>, ConsumerError> {
         let admin = AdminClient::on(self.client().clone());
         let described = admin.describe_topics([topic.to_owned()]).await.into_values().next();
@@ -35,8 +35,8 @@ impl Consumer {
         Ok(partitions.into_iter().map(|one| TopicPartition::new(topic, one.index)).collect())
     }
 
-    /// Reads the assigned partitions up to what is their end now. Records that come later are left for
-    /// the consumer's next poll.
+    /// Reads the assigned partitions up to their current end offsets. Later records are left for the consumer's next
+    /// poll.
     ///
     /// ```no_run
     /// use headwater_consumer::{Consumer, ConsumerConfig, StartAt};
@@ -58,8 +58,8 @@ impl Consumer {
     /// Cancel-safe: it changes nothing.
     ///
     /// # Errors
-    /// [`ConsumerError::NothingToRead`] where no partition is assigned, as to a member of a group that has
-    /// not polled yet; or the first partition whose end could not be looked up.
+    /// [`ConsumerError::NothingToRead`] if no partition is assigned, e.g. to a group member that has not polled yet.
+    /// Otherwise the error of the first partition whose end offset could not be looked up.
     pub async fn until_end(&mut self) -> Result<UntilEnd<'_>, ConsumerError> {
         let partitions = self.assignment().into_keys();
         let partitions = partitions.map(|at| (at.key(), OffsetSpec::Latest));
@@ -78,19 +78,19 @@ impl Consumer {
 }
 
 impl UntilEnd<'_> {
-    /// The next records, of one partition; `None` once everything was read that was there. What came
-    /// before is done, as with [`Consumer::poll_batch`].
+    /// Returns the next records of one partition, or `None` once all end offsets are reached. Marks the earlier records
+    /// as processed, as [`Consumer::poll_batch`] does.
     ///
-    /// Cancel-safe: dropped before it ends, no record is lost.
+    /// Cancel-safe: dropping the future loses no record.
     ///
     /// # Errors
     /// As [`Consumer::poll_batch`].
     pub async fn next_batch(&mut self) -> Result<Option<Batch>, ConsumerError> {
-        // At the end no poll follows that would say so.
+        // Mark the previous batch as processed here, because no poll follows the last batch.
         self.consumer.settle();
         loop {
             let positions = self.consumer.assignment();
-            // A partition that has gone to another member is read by that one.
+            // Drop revoked partitions too, because their new owner reads them.
             self.ends.retain(|at, end| match positions.get(at) {
                 Some(next) => next.is_none_or(|next| next < *end),
                 None => false,
@@ -106,13 +106,13 @@ impl UntilEnd<'_> {
         }
     }
 
-    /// The part of a batch that was there at the beginning. The rest is given back.
+    /// Returns the part of a batch before the end offset, and gives the rest back to the consumer.
     fn within(&mut self, batch: Batch) -> Option<Batch> {
         let partition = batch.source().clone();
         let end = self.ends.get(&partition).copied().unwrap_or(0);
         let count = batch.iter().take_while(|record| record.offset() < end).count();
         let Some(newer) = batch.get(count) else { return Some(batch) };
-        // A seek would say that the application has done with the records before it.
+        // Do not seek, because that would mark the earlier records as processed.
         let is_back =
             self.consumer.handle().change(|core| core.give_back(&partition, newer.offset()));
         if is_back && self.consumer.pause(&partition).is_ok() {
@@ -126,7 +126,7 @@ impl UntilEnd<'_> {
 impl Drop for UntilEnd<'_> {
     fn drop(&mut self) {
         for partition in &self.paused {
-            // One that has gone to another member meanwhile is not read here any more.
+            // Ignore the error for a partition that was revoked meanwhile.
             let _ = self.consumer.resume(partition);
         }
     }

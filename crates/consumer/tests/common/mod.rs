@@ -1,4 +1,4 @@
-//! A broker of ours in this process to read from, and a way to write records to any.
+//! Test helpers: an embedded broker, and functions that write records to any broker.
 
 // Each test file uses a part of it.
 #![allow(dead_code)]
@@ -19,7 +19,7 @@ use headwater_protocol::wire::{Records, Str};
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 
-/// Connections that die young: each is closed once so many bytes came from the broker.
+/// A transport that closes each connection after it has received `life_bytes` from the broker.
 #[derive(Clone, Copy)]
 pub struct Brittle {
     pub life_bytes: u64,
@@ -37,7 +37,7 @@ impl Transport for Brittle {
 /// Far beyond what anything here takes: a test that waits that long has failed.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Ends in failure what would never end.
+/// Awaits the future, and panics if it takes longer than `PATIENCE`.
 pub async fn soon<F: Future>(future: F) -> F::Output {
     tokio::time::timeout(PATIENCE, future).await.expect("it does not end")
 }
@@ -57,7 +57,7 @@ pub async fn create(client: &Client, topic: &str, partitions: i32) {
     made.into_values().next().unwrap().unwrap();
 }
 
-/// Records of another time would be deleted for their age while a test runs.
+/// Records need a current timestamp, or retention would delete them during a test.
 fn now_ms() -> i64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     i64::try_from(now.as_millis()).unwrap()
@@ -127,7 +127,7 @@ pub fn text(record: &headwater_consumer::Record) -> String {
     String::from_utf8(record.value().unwrap().to_vec()).unwrap()
 }
 
-/// Reads until so many values are there.
+/// Reads at least `count` values.
 pub async fn read(consumer: &mut headwater_consumer::Consumer, count: usize) -> Vec<String> {
     let mut values = Vec::new();
     while values.len() < count {

@@ -1,4 +1,4 @@
-//! Reading by assignment from our broker, in this process.
+//! Consuming with manual assignment from an embedded broker.
 
 use crate::common::{broker, client, create, numbers, read, soon, text, write};
 use futures_util::TryStreamExt;
@@ -34,7 +34,7 @@ async fn records_of_every_codec_come_in_order_and_once() {
     consumer.assign([(("t", 0), StartAt::Earliest)]);
     let all = Codec::ALL.len() * 700;
     assert_eq!(read(&mut consumer, all).await, numbers(0..all));
-    // The end is no end: what comes later is read, too.
+    // The consumer also reads records that are written after it reached the log end.
     write(&client, "t", 0, &numbers(0..1), Codec::None).await;
     assert_eq!(read(&mut consumer, 1).await, ["0"]);
     soon(consumer.close()).await.unwrap();
@@ -106,7 +106,7 @@ async fn what_is_there_is_read_and_what_comes_later_is_left() {
     assert_eq!(partitions, [0, 1, 2].map(|at| TopicPartition::new("t", at)));
     consumer.assign(partitions.iter().map(|at| (at.clone(), StartAt::Earliest)));
     let mut records = soon(consumer.until_end()).await.unwrap();
-    // In one batch with what is there already, and in a partition that was empty.
+    // Add newer records: some are polled in one batch with older ones, and one goes to an empty partition.
     write(&client, "t", 1, &numbers(600..700), Codec::None).await;
     write(&client, "t", 2, &numbers(700..701), Codec::None).await;
     let mut read: Vec<String> = Vec::new();
@@ -136,7 +136,7 @@ async fn what_the_application_works_on_is_not_committed_where_its_batch_reaches_
     let mut consumer = Consumer::new(config).unwrap();
     let source = TopicPartition::new("t", 0);
     consumer.assign([(source.clone(), StartAt::Earliest)]);
-    // Nothing is fetched until there are newer records, so all come together.
+    // Pause until the newer records exist, so that one fetch returns old and new records together.
     consumer.pause(&source).unwrap();
     let handle = consumer.handle();
     let committed = async || {
@@ -184,7 +184,7 @@ async fn a_topic_that_is_not_there_is_told() {
     consumer.assign([(("nothing", 0), StartAt::Earliest)]);
     let error = soon(consumer.poll_batch()).await.unwrap_err();
     assert!(error.to_string().contains("topic nothing does not exist"), "{error}");
-    // Once it is there, it is read.
+    // The consumer reads the topic once it exists.
     let client = client(&broker.bootstrap());
     create(&client, "nothing", 1).await;
     write(&client, "nothing", 0, &numbers(0..1), Codec::None).await;
@@ -215,7 +215,7 @@ async fn a_stream_commits_nothing_that_is_worked_on() {
         let committed = handle.committed([source.clone()]).await?;
         Ok::<_, ConsumerError>(committed[&source].as_ref().map_or(0, |offset| offset.offset))
     };
-    // The first one takes until the others have come, eight at a time.
+    // Process eight records at a time. The first one finishes only after all the others.
     let (all, come) = tokio::sync::watch::channel(0);
     let work = consumer.records().with_acks().try_for_each_concurrent(8, |(record, ack)| {
         let (mut come, all, committed) = (come.clone(), &all, &committed);
@@ -249,7 +249,7 @@ async fn a_record_whose_task_has_panicked_comes_again() {
     let record = soon(consumer.poll_one()).await.unwrap();
     let ack = consumer.ack_later(&record);
     assert_eq!(soon(consumer.poll_one()).await.unwrap().offset(), 2);
-    // Who waits at the end of the log hears of it.
+    // A poll that waits at the log end gets the error.
     let waiting = tokio::spawn(async move {
         let error = consumer.poll_one().await.unwrap_err();
         (error, consumer.poll_one().await.unwrap().offset())
@@ -265,7 +265,7 @@ async fn a_record_whose_task_has_panicked_comes_again() {
     broker.shutdown().await.unwrap();
 }
 
-/// Polls a future once and gives it up, if it does not end.
+/// Polls a future once, and drops it if it is not ready.
 async fn once<F: Future>(future: F) -> Option<F::Output> {
     let mut future = pin!(future);
     poll_fn(|cx| match future.as_mut().poll(cx) {
@@ -287,7 +287,7 @@ async fn polls_that_are_given_up_at_any_moment_lose_nothing() {
     for round in 0..20 {
         write(&client, "t", 0, &numbers(round * 10..round * 10 + 10), Codec::None).await;
         while values.len() < (round + 1) * 10 {
-            // By turns one record and a batch; the rest of the batch must come out, too.
+            // Alternate between `poll_one` and `poll_batch`. The rest of a partly read batch must be returned too.
             if let Some(record) = once(consumer.poll_one()).await {
                 values.push(text(&record.unwrap()));
             }

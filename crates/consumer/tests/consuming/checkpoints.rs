@@ -1,4 +1,4 @@
-//! Stored positions against logs with the same and with another history.
+//! Verifies checkpoints against logs with the same history and with a different one.
 
 use crate::common::*;
 use headwater_client::admin::{DeleteRecords, PartitionKey};

@@ -1,4 +1,4 @@
-//! The examples do what they say.
+//! Tests of the example programs.
 
 #[allow(dead_code, reason = "its main function")]
 #[path = "../../examples/group.rs"]

@@ -1,4 +1,4 @@
-//! The application's side of the consumer: where it reads, what it gets, and how far it has come.
+//! The application's side of the consumer: assignment, record delivery, positions and commits.
 
 use super::super::action::Next;
 use super::super::commits::CommitId;
@@ -16,21 +16,21 @@ use headwater_types::{BrokerId, LeaderEpoch};
 use std::collections::BTreeMap;
 
 impl Consumer {
-    /// Reads these partitions, and no others, from these places on.
+    /// Replaces the assignment with these partitions and start positions.
     pub fn assign(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
         self.turn_away();
         self.source = Source::Assigned;
         self.assign_more(partitions);
     }
 
-    /// Stops reading a partition that was assigned. The partitions of a subscription stay.
+    /// Removes a manually assigned partition. It has no effect on a subscription.
     pub fn unassign(&mut self, partition: &TopicPartition) {
         if matches!(self.source, Source::Assigned) {
             self.positions.remove(partition);
         }
     }
 
-    /// Reads these partitions beside those that were assigned before. A subscription ends.
+    /// Adds partitions to the manual assignment. Any subscription ends.
     pub fn assign_more(&mut self, partitions: impl IntoIterator<Item = (TopicPartition, StartAt)>) {
         if !matches!(self.source, Source::Assigned) {
             return self.assign(partitions);
@@ -67,21 +67,20 @@ impl Consumer {
         self.source = Source::Nowhere;
     }
 
-    /// Ends whatever the consumer reads; what the application has done with is committed, where the
-    /// consumer does that by itself.
+    /// Ends the subscription or assignment. With auto-commit, it commits the processed records first.
     fn turn_away(&mut self) {
         if self.commits_by_itself() {
             let offsets = self.dirty(|_| true);
             if !offsets.is_empty() {
-                // Too many commits wait already: some records are read again.
+                // If the commit queue is full, skip the commit. Some records are then read again.
                 let _ = self.commits.push(offsets);
             }
         }
         self.leave();
     }
 
-    /// The application comes for records: it has done with all that it got before. Says whether
-    /// the shell's task has something new to do.
+    /// Starts an application poll, which marks all earlier records as processed. Returns whether the shell's task has
+    /// new work.
     pub fn come(&mut self) -> bool {
         self.settle();
         self.away_since_ms = None;
@@ -92,12 +91,12 @@ impl Consumer {
         is_away
     }
 
-    /// The application goes, with records or without.
+    /// Ends an application poll, whether or not it returned records.
     pub fn go(&mut self, now_ms: u64) {
         self.away_since_ms = Some(now_ms);
     }
 
-    /// The application has done with all that it got.
+    /// Marks all delivered records as processed.
     pub fn settle(&mut self) {
         for Given { source, generation, place } in self.given.drain(..) {
             if let Some(assigned) = self.positions.current(&source, generation) {
@@ -106,9 +105,8 @@ impl Consumer {
         }
     }
 
-    /// The next record, for an application that comes for one at a time and has done with the one
-    /// before. `None` says only that there is more to it than reading on in a batch: then the
-    /// application comes, asks [`Consumer::take_next`], and goes.
+    /// The fast path for polling one record: marks the previous one as processed, and returns the next from the current
+    /// batch. `None` means that the caller must take the full path: `come`, [`Consumer::take_next`], then `go`.
     pub fn read_on(&mut self, now_ms: u64) -> Option<Record> {
         if self.closing != Closing::No || self.ownership.has_news() {
             return None;
@@ -127,7 +125,7 @@ impl Consumer {
         Some(record)
     }
 
-    /// What there is for the application now.
+    /// The next rebalance event, error or records for the application.
     pub fn take_next(&mut self) -> Next {
         if self.closing != Closing::No {
             return Next::Error(ConsumerError::Closed);
@@ -145,7 +143,7 @@ impl Consumer {
         }
     }
 
-    /// Whether records can never come, since the application has not said of what.
+    /// Whether no record can ever arrive, because nothing is subscribed or assigned.
     fn reads_nothing(&self) -> bool {
         match &self.source {
             Source::Nowhere => true,
@@ -155,7 +153,7 @@ impl Consumer {
         }
     }
 
-    /// The application has read some of what [`Consumer::take_next`] gave.
+    /// Advances the position after the application has read from the result of [`Consumer::take_next`].
     pub fn read(&mut self, broker: BrokerId, fetched: Box<Fetched>) {
         let generation = fetched.generation;
         let source = fetched.source().clone();
@@ -168,7 +166,7 @@ impl Consumer {
         } else if fetched.has_given() {
             self.given.push(Given { source, generation, place });
         } else {
-            // There was nothing that the application sees, and so nothing to be done with.
+            // No record was visible to the application, so the position counts as processed at once.
             assigned.processed = Some(place);
         }
         if !fetched.is_exhausted() {
@@ -176,9 +174,9 @@ impl Consumer {
         }
     }
 
-    /// The application gives back records that it has not looked at: of its last ones of that partition
-    /// those from this offset on. They come again. Those before them are done when the application comes
-    /// for more, and not sooner. False if reading has gone elsewhere meanwhile: then nothing changes.
+    /// Rewinds a partition to `offset` within the last delivered records, so that the unprocessed ones are delivered
+    /// again. Earlier ones only count as processed at the next poll. Returns false and changes nothing if the position
+    /// was moved meanwhile.
     pub fn give_back(&mut self, partition: &TopicPartition, offset: i64) -> bool {
         let given = self.given.iter_mut().find(|given| given.source == *partition);
         let Some(given) = given else { return false };
@@ -194,27 +192,28 @@ impl Consumer {
         self.positions.get_lost(source);
     }
 
-    /// The application knows of the last [`Next::Rebalance`] and has done with partitions that go.
+    /// Confirms that the application has handled the last [`Next::Rebalance`] and has finished with the revoked
+    /// partitions.
     pub fn heard(&mut self) {
         let Some(leaving) = self.ownership.heard() else { return };
         if self.settings.auto_commit_ms.is_some() {
             let offsets = self.dirty(|partition| leaving.contains(partition));
-            // Too many commits wait already: the next owner reads some records again.
+            // If the commit queue is full, skip the commit. The next owner then reads some records again.
             let _ = self.commits.push(offsets);
         }
         self.letting_go = self.commits.now();
     }
 
-    /// Whether offsets are committed without being asked for.
+    /// Whether auto-commit is in effect.
     pub fn commits_by_itself(&self) -> bool {
         self.settings.auto_commit_ms.is_some() && self.settings.group.is_some()
     }
 
-    /// Commits up to where the application has done its work ([`Consumer::settle`]).
+    /// Commits the offsets of the processed records ([`Consumer::settle`]).
     ///
     /// # Errors
-    /// Without a group, or with too many commits waiting. Where the partitions were lost since the
-    /// application came last, the commit comes to [`ConsumerError::Rebalanced`].
+    /// There is no group, or too many commits are queued. If the partitions were lost since the last poll, the commit's
+    /// result is [`ConsumerError::Rebalanced`].
     pub fn commit(&mut self) -> Result<CommitId, ConsumerError> {
         if self.ownership.has_lost() {
             return Ok(self.commits.push_lost());
@@ -226,9 +225,8 @@ impl Consumer {
     /// Commits these offsets.
     ///
     /// # Errors
-    /// Without a group, with too many commits waiting, or [`ConsumerError::NegativeOffset`]. Where the
-    /// partitions were lost since the application came last, the commit comes to
-    /// [`ConsumerError::Rebalanced`].
+    /// There is no group, too many commits are queued, or [`ConsumerError::NegativeOffset`]. If the partitions were
+    /// lost since the last poll, the commit's result is [`ConsumerError::Rebalanced`].
     pub fn commit_offsets(
         &mut self,
         offsets: BTreeMap<TopicPartition, CommittedOffset>,
@@ -244,10 +242,11 @@ impl Consumer {
         self.commits.push(offsets.collect())
     }
 
-    /// The member in whose name a transaction commits offsets. `None` while the group is sharing its partitions anew.
+    /// The group metadata for committing offsets in a transaction. `None` during a rebalance.
     ///
     /// # Errors
-    /// [`ConsumerError::NoGroup`], or [`ConsumerError::Rebalanced`] if the application has yet to hear of lost partitions.
+    /// [`ConsumerError::NoGroup`], or [`ConsumerError::Rebalanced`] if partitions were lost and the application has not
+    /// been notified yet.
     pub fn group_member(&self) -> Result<Option<GroupMember>, ConsumerError> {
         let mut told =
             GroupMember::outside(&*self.settings.group.as_ref().ok_or(ConsumerError::NoGroup)?.id);
@@ -266,19 +265,20 @@ impl Consumer {
         Ok(Some(told))
     }
 
-    /// Seeks in the partitions that the application believes to have. If they were lost meanwhile, nothing changes, because
-    /// other members may have committed more.
+    /// Seeks in the given partitions. Does nothing if the assignment was lost meanwhile, because other members may have
+    /// committed further.
     pub fn seek_unless_lost(
         &mut self,
         places: impl IntoIterator<Item = (TopicPartition, StartAt)>,
     ) {
         if !self.ownership.has_lost() {
-            // An error says that the partition is not assigned, so there is nothing to read again.
+            // Ignore errors: a partition that is not assigned has nothing to read again.
             places.into_iter().for_each(|(partition, to)| drop(self.seek(&partition, to)));
         }
     }
 
-    /// The same towards the group's offsets. A partition that has none goes to the offset that is given.
+    /// Like `seek_unless_lost`, but seeks to the committed offsets. A partition without one falls back to the given
+    /// offset.
     pub fn seek_to_committed_or(
         &mut self,
         offsets: impl IntoIterator<Item = (TopicPartition, i64)>,
@@ -293,10 +293,10 @@ impl Consumer {
         }
     }
 
-    /// Goes on elsewhere in a partition.
+    /// Moves a partition's position.
     ///
     /// # Errors
-    /// [`ConsumerError::NotAssigned`], or there is no such place.
+    /// [`ConsumerError::NotAssigned`], or the position is invalid.
     pub fn seek(&mut self, partition: &TopicPartition, to: StartAt) -> Result<(), ConsumerError> {
         self.positions.get(partition).ok_or_else(|| not_assigned(partition))?;
         let to = self.possible(partition, to)?;
@@ -305,7 +305,7 @@ impl Consumer {
         Ok(())
     }
 
-    /// Gives no more records of a partition, or gives them again.
+    /// Pauses or resumes a partition.
     ///
     /// # Errors
     /// [`ConsumerError::NotAssigned`]
@@ -322,7 +322,7 @@ impl Consumer {
         self.positions.iter().map(|(at, assigned)| (at.clone(), next(assigned.next))).collect()
     }
 
-    /// The offset of the next record that the application gets of a partition, where that is known.
+    /// The offset of the next record to deliver from a partition, if it is known.
     pub fn position(&self, partition: &TopicPartition) -> Option<i64> {
         Some(self.positions.get(partition)?.next?.offset)
     }
@@ -337,23 +337,23 @@ impl Consumer {
         matches!(self.source, Source::Assigned)
     }
 
-    /// Names the application's present reading of a partition. The number changes with each seek, and when
-    /// the partition comes back after it was lost. `None` where the partition is not assigned, or the
-    /// application has heard that it goes.
+    /// A generation number for the application's current pass over a partition. It changes with each seek, and when a
+    /// lost partition is assigned again. `None` if the partition is not assigned, or the application has confirmed its
+    /// revocation.
     pub fn reading(&self, partition: &TopicPartition) -> Option<u64> {
         let assigned = self.positions.get(partition)?;
         let has_let_go = assigned.leaving && self.ownership.may_settle();
         (!has_let_go).then_some(assigned.held_since)
     }
 
-    /// How many records behind the last one that can be read the application is, as of the last
-    /// answer; `None` where no answer came yet.
+    /// The lag from the application's position to the last readable record, as of the last fetch response. `None`
+    /// before the first response.
     pub fn lag(&self, partition: &TopicPartition) -> Option<i64> {
         let assigned = self.positions.get(partition)?;
         Some(assigned.end?.saturating_sub(assigned.next?.offset).max(0))
     }
 
-    /// The partitions that cannot be read now, with the last answer of their broker.
+    /// The partitions that cannot be read now, each with its broker's last error.
     pub fn refused_partitions(&self) -> BTreeMap<TopicPartition, Refusal> {
         let refused = |(at, assigned): (&TopicPartition, &Assigned)| {
             Some((at.clone(), assigned.refused.clone()?))
@@ -371,18 +371,18 @@ impl Consumer {
         self.rebalances
     }
 
-    /// A record is worked on: nothing is committed past it until [`Consumer::release`]. Gives the
-    /// generation that names it with its offset; `None` where there is nothing to hold up, since the
-    /// partition has gone, or was elsewhere since the record was read.
+    /// Marks a record as in progress: commits stop before it until [`Consumer::release`]. Returns the generation that
+    /// identifies the record together with its offset. `None` if the partition is no longer assigned, or its position
+    /// was moved past the record.
     pub fn hold(&mut self, partition: &TopicPartition, offset: i64) -> Option<u64> {
         let assigned = self.positions.get_mut(partition)?;
-        // What others have committed meanwhile must not be taken back.
+        // Do not hold an older record, because that would rewind offsets that other members have committed meanwhile.
         assigned.first.filter(|&first| first <= offset)?;
         assigned.held.insert(offset);
         Some(assigned.held_since)
     }
 
-    /// The work on a record is done.
+    /// Marks a held record as processed.
     pub fn release(&mut self, partition: &TopicPartition, generation: u64, offset: i64) {
         let assigned = self.positions.get_mut(partition);
         if let Some(assigned) = assigned.filter(|assigned| assigned.held_since == generation) {
@@ -390,11 +390,11 @@ impl Consumer {
         }
     }
 
-    /// The work on a record was given up: reading goes back to it, and the application is told. Says
-    /// whether that is so; not where the record comes again anyway, or is another member's by now.
+    /// Abandons a held record: seeks back to it and reports an error to the application. Returns false if the record
+    /// will be delivered again anyway, or now belongs to another member.
     pub fn abandon(&mut self, partition: &TopicPartition, generation: u64, offset: i64) -> bool {
         if self.closing != Closing::No {
-            // It stays held up, and whoever reads on gets it.
+            // The record stays held and uncommitted, so the partition's next consumer gets it.
             return false;
         }
         let assigned = self.positions.get_mut(partition);
@@ -405,7 +405,7 @@ impl Consumer {
         {
             return false;
         }
-        // Others that are worked on are held up as before.
+        // Other records in progress stay held.
         self.positions.follow_log(partition, StartAt::Offset(offset));
         let error = ConsumerError::Abandoned { partition: partition.clone(), offset };
         self.fetcher.tell_instead(error, |told| {
@@ -414,8 +414,7 @@ impl Consumer {
         true
     }
 
-    /// Ends the consumer: what the application has done with is committed, where the consumer does
-    /// that by itself; then it leaves its group.
+    /// Closes the consumer. With auto-commit it commits the processed records first. Then it leaves its group.
     pub fn close(&mut self) {
         if self.closing != Closing::No {
             return;

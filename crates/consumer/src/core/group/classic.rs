@@ -1,9 +1,9 @@
-//! Membership by the classic protocol: everybody joins, one member shares out the partitions, and
-//! everybody joins again whenever something changes.
+//! Membership in the classic protocol: all members join, the leader assigns the partitions, and all rejoin whenever
+//! something changes.
 //!
-//! With an *eager* strategy a member gives up all partitions before it joins; with a *cooperative*
-//! one it keeps them, gives up what it lost afterwards, and joins once more so that others can have
-//! that (KIP-429). A group is cooperative when all of the member's strategies are.
+//! With an *eager* assignor, a member revokes all partitions before it joins. With a *cooperative* one it keeps them,
+//! revokes the reassigned ones afterwards, and rejoins so that others can get them (KIP-429). A member is cooperative
+//! only if all its assignors are.
 //!
 //! `headwater_membership` speaks the protocol. This file adds subscriptions and partitions.
 
@@ -25,7 +25,7 @@ use std::sync::Arc;
 /// The kind of group that consumers form.
 const PROTOCOL_TYPE: &str = "consumer";
 
-/// A member by the classic protocol.
+/// A member that uses the classic protocol.
 #[derive(Debug)]
 pub(crate) struct ClassicMember {
     group: GroupSettings,
@@ -37,21 +37,21 @@ pub(crate) struct ClassicMember {
     resume_ms: u64,
     assignor: Assignor,
     owned: BTreeSet<TopicPartition>,
-    /// What it had last, for the sticky strategy, which gives everything up before it joins.
+    /// The previous assignment and its generation, for the sticky assignor, which revokes everything before it joins.
     previous: (BTreeSet<TopicPartition>, i32),
-    /// What it said to subscribe to.
+    /// The topics that it subscribed to in its last JoinGroup.
     subscribed: BTreeSet<Arc<str>>,
-    /// The partitions that this leader has shared out: when there are others, all join again.
+    /// The partition counts that this leader assigned from. A change triggers a rebalance.
     shared: Option<assignor::Topics>,
-    /// Whether the metadata behind a pattern is there.
+    /// Whether the metadata for a pattern subscription has been fetched.
     knows_topics: bool,
 }
 
 #[derive(Debug)]
 enum Phase {
-    /// To join as soon as may be.
+    /// Joins as soon as possible.
     Outside,
-    /// An eager member waits until the consumer has given up everything.
+    /// An eager member waits until the consumer has revoked all partitions.
     Releasing,
     Joining,
     /// This member leads.
@@ -59,20 +59,20 @@ enum Phase {
         members: Members,
         /// It has asked for the metadata of all topics.
         asked: bool,
-        /// Everybody has partitions already and keeps them.
+        /// All members keep their existing assignments.
         skip_assignment: bool,
     },
-    /// What the others are told must still be sent.
+    /// The assignments are ready to be sent in SyncGroup.
     Shared(Vec<(Str, Bytes)>),
     Syncing,
-    /// What it got must still be taken up.
+    /// The member has received its assignment, but not applied it yet.
     Given(BTreeSet<TopicPartition>),
-    /// The consumer is taking it up; the group joins again afterwards, or not.
+    /// The consumer is applying the assignment. If `again` is set, the member rejoins afterwards.
     Settling {
         again: bool,
     },
     Stable,
-    /// The partitions are others' already; the consumer must hear of it.
+    /// The partitions are lost, and the consumer must be notified.
     Fenced,
     Failed(Option<Box<ConsumerError>>),
 }
@@ -142,7 +142,7 @@ impl ClassicMember {
     fn claims(&self, members: Vec<Candidate>) -> Members {
         let claims = members.into_iter().map(|member| {
             let instance_id = member.instance_id.map(Str::from);
-            // A member with an invalid claim gets nothing. The others must not suffer for it.
+            // A member with an invalid subscription gets no partitions, without affecting the others.
             let claim = user_data::claim(self.assignor, member.metadata, instance_id);
             (Str::from(member.id), claim.unwrap_or_default())
         });
@@ -151,7 +151,7 @@ impl ClassicMember {
 
     fn changed(&mut self, change: Option<Change>) {
         match (change, &mut self.phase) {
-            // A static leader that returns finds everything shared out (KIP-814). It still looks out for new partitions.
+            // A returning static leader skips the assignment (KIP-814), but still watches for new partitions.
             (Some(Change::Lead { members, skip_assignment, .. }), _) => {
                 self.joined();
                 let members = self.claims(members);
@@ -172,13 +172,13 @@ impl ClassicMember {
                 self.joined();
                 self.phase = Phase::Shared(Vec::new());
             }
-            // Each attempt to join names the topics and the partitions of its time.
+            // Start over, so that each JoinGroup carries the current topics and owned partitions.
             (None, Phase::Joining | Phase::Syncing) => self.phase = Phase::Outside,
             _ => {}
         }
     }
 
-    /// Shares out all partitions, as far as the cluster is known, or only notes which there are.
+    /// Assigns all partitions in the metadata. With `skip_assignment` it only records the partition counts.
     fn lead(&mut self, members: &Members, skip_assignment: bool, cluster: &Cluster) -> Phase {
         let wanted: BTreeSet<_> = members.values().flat_map(|claim| &claim.topics).collect();
         let topics: assignor::Topics = wanted
@@ -193,7 +193,7 @@ impl ClassicMember {
         self.shared = Some(topics);
         let mut assignments = Vec::with_capacity(shares.len());
         for (member_id, share) in shares {
-            // What cannot be written is no partition of a topic that exists.
+            // Encoding cannot fail for the partitions of an existing topic.
             let assignment = user_data::assignment(&share).unwrap_or_else(|_| Bytes::new());
             assignments.push((member_id, assignment));
         }
@@ -210,14 +210,14 @@ impl ClassicMember {
         refused(api, &self.group.id, code, Some(&Str::from(reason)))
     }
 
-    /// Whether what the group shared out is not what there is any more.
+    /// Whether the subscribed topics or their partition counts have changed since the last assignment.
     fn is_outdated(&self, topics: &Topics, cluster: &Cluster) -> bool {
         if topics.names(cluster) != self.subscribed {
             return true;
         }
         self.shared.as_ref().is_some_and(|shared| {
             shared.iter().any(|(topic, &count)| {
-                // A topic that is not known now may be a broker that does not know it yet.
+                // Ignore a missing topic, because the broker that answered may not know it yet.
                 let now = partitions_of(cluster, topic);
                 now != count && now != 0
             })
@@ -287,7 +287,7 @@ impl Member for ClassicMember {
                 }
                 Phase::Given(share) => {
                     let share = std::mem::take(share);
-                    // Others wait for what is given up.
+                    // Rejoin after a revocation, because other members are waiting for those partitions.
                     let again = self.is_cooperative() && !self.owned.is_subset(&share);
                     self.phase = Phase::Settling { again };
                     return Step::Own(share);

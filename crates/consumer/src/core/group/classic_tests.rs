@@ -206,7 +206,7 @@ fn an_eager_member_gives_everything_up_before_it_joins_again() {
     let mut member = with(Assignor::Range, &[0, 1]);
     beaten_with(&mut member, ErrorCode::RebalanceInProgress);
     assert_eq!(own(&mut member), set(&[]));
-    // While the application finishes, the member gives signs of life.
+    // The member keeps sending heartbeats while the application finishes.
     beaten_at(&mut member, 6_000, ErrorCode::RebalanceInProgress);
     member.owns(7_000, &set(&[]));
     joining(&mut member, 7_000);

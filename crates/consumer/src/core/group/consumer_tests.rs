@@ -74,7 +74,7 @@ fn own(member: &mut ConsumerMember, now_ms: u64) -> BTreeSet<TopicPartition> {
     }
 }
 
-/// A member of epoch 1 that has these partitions, and has said so.
+/// A member at epoch 1 that has acknowledged these partitions.
 fn with(partitions: &[i32]) -> ConsumerMember {
     let mut member = member();
     sent(&mut member, 0);

@@ -1,9 +1,9 @@
 //! Membership in a group, by either of Kafka's protocols.
 //!
-//! A [`Member`] talks to the coordinator and says which partitions this consumer is to have
-//! ([`Step::Own`]). Giving partitions up takes time, since the application must finish with them
-//! and their offsets be committed; [`Member::owns`] tells when it is done. Only then does a member
-//! let the coordinator know, so that no partition has two readers.
+//! A [`Member`] talks to the coordinator and reports the consumer's target assignment ([`Step::Own`]). Revoking
+//! partitions takes time, because the application must finish with them and their offsets must be committed;
+//! [`Member::owns`] signals that it is done. Only then does the member notify the coordinator, so that no partition has
+//! two consumers.
 
 mod assignor;
 mod classic;
@@ -37,25 +37,25 @@ use std::collections::BTreeSet;
 /// One request to the group's coordinator.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupCall {
-    /// The one request of KIP-848; version 1 at least.
+    /// The KIP-848 heartbeat, version 1 or later.
     ConsumerHeartbeat(ConsumerGroupHeartbeatRequest),
-    /// Waits at the coordinator until all members have come, at most `wait_ms`.
+    /// JoinGroup. The coordinator holds it until all members have joined, at most `wait_ms`.
     Join {
         /// The request.
         request: JoinGroupRequest,
         /// How long the coordinator may take, in milliseconds.
         wait_ms: u64,
     },
-    /// Waits until the leader has shared out the partitions, at most `wait_ms`.
+    /// SyncGroup. The coordinator holds it until the leader has sent the assignments, at most `wait_ms`.
     Sync {
         /// The request.
         request: SyncGroupRequest,
         /// How long the coordinator may take, in milliseconds.
         wait_ms: u64,
     },
-    /// A sign of life.
+    /// The classic protocol's heartbeat.
     Heartbeat(HeartbeatRequest),
-    /// A farewell.
+    /// Leaves a classic group.
     Leave(Farewell),
 }
 
@@ -70,18 +70,18 @@ impl GroupCall {
     }
 }
 
-/// Its answer.
+/// The response to a `GroupCall`.
 #[derive(Clone, Debug, PartialEq)]
 pub enum GroupAnswer {
-    /// To [`GroupCall::ConsumerHeartbeat`].
+    /// The response to [`GroupCall::ConsumerHeartbeat`].
     ConsumerHeartbeat(ConsumerGroupHeartbeatResponse),
-    /// To [`GroupCall::Join`].
+    /// The response to [`GroupCall::Join`].
     Join(JoinGroupResponse),
-    /// To [`GroupCall::Sync`].
+    /// The response to [`GroupCall::Sync`].
     Sync(SyncGroupResponse),
-    /// To [`GroupCall::Heartbeat`].
+    /// The response to [`GroupCall::Heartbeat`].
     Heartbeat(HeartbeatResponse),
-    /// To [`GroupCall::Leave`].
+    /// The response to [`GroupCall::Leave`].
     Leave(LeaveGroupResponse),
 }
 
@@ -116,7 +116,7 @@ impl GroupAnswer {
         }
     }
 
-    /// The error code of the answer as a whole.
+    /// The response's top-level error code.
     pub fn code(&self) -> i16 {
         match self {
             Self::ConsumerHeartbeat(response) => response.error_code,
@@ -128,7 +128,7 @@ impl GroupAnswer {
     }
 }
 
-/// Who leaves a classic group.
+/// Identifies the member that leaves a classic group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Farewell {
     /// The group.
@@ -138,18 +138,18 @@ pub struct Farewell {
 }
 
 impl Farewell {
-    /// The request in the shape that a version wants.
+    /// Builds the LeaveGroup request at the given API version.
     pub fn request(&self, version: i16) -> LeaveGroupRequest {
         leave_request(self.group.clone(), self.member_id.clone(), version)
     }
 }
 
-/// What a member wants done.
+/// An action that a member asks the consumer to perform.
 #[derive(Debug)]
 pub(crate) enum Step {
-    /// Send this to the coordinator; [`Member::answered`] gets what came of it.
+    /// Send this to the coordinator, and pass the outcome to [`Member::answered`].
     Send(GroupCall),
-    /// Have exactly these partitions; [`Member::owns`] tells when that is so.
+    /// Change the assignment to exactly these partitions, then call [`Member::owns`].
     Own(BTreeSet<TopicPartition>),
     /// All partitions belong to others already: stop at once.
     Lose,
@@ -157,39 +157,39 @@ pub(crate) enum Step {
     Refresh(MetadataRequestFor),
     /// The coordinator does not speak this protocol.
     Unsupported,
-    /// The member cannot be one. Nothing follows.
+    /// The membership has failed permanently. No further steps follow.
     Failed(ConsumerError),
-    /// Nothing before that time, unless an answer comes.
+    /// Wait until this time, or until a response arrives.
     Wait(u64),
 }
 
 /// A member of a group.
 pub(crate) trait Member: std::fmt::Debug + Send {
-    /// What to do now.
+    /// Returns the next step.
     fn poll(&mut self, now_ms: u64, topics: &Topics, cluster: &Cluster) -> Step;
 
-    /// What came of the last [`Step::Send`].
+    /// Handles the outcome of the last [`Step::Send`].
     fn answered(&mut self, now_ms: u64, outcome: Result<GroupAnswer, CallError>);
 
     /// The consumer has exactly these partitions now.
     fn owns(&mut self, now_ms: u64, owned: &BTreeSet<TopicPartition>);
 
-    /// Topics that this member would share out if only the cluster had them.
+    /// Subscribed topics that this member, as the leader, would assign if they existed.
     fn missing(&self, _cluster: &Cluster) -> Vec<String> {
         Vec::new()
     }
 
-    /// Who commits offsets; `None` while the group is sharing anew and would refuse them, and for one
-    /// that is no member yet, or not any more.
+    /// The identity for offset commits. `None` outside the group, and during a rebalance in which the coordinator would
+    /// reject them.
     fn identity(&self) -> Option<Identity>;
 
-    /// The farewell, if the coordinator knows this member. A static member does not say farewell
-    /// for good: it is expected back.
+    /// The request to leave, if the coordinator knows this member. A static member does not leave permanently, because
+    /// it is expected back.
     fn leave(&mut self) -> Option<GroupCall>;
 }
 
-/// Why the group has no coordinator that serves it, as of an answer. The member tries again, and goes on
-/// trying for as long as that lasts.
+/// The error in an outcome that shows that the group has no working coordinator. The member keeps retrying for as long
+/// as that lasts.
 pub(crate) fn unserved(
     group: &str,
     outcome: &Result<GroupAnswer, CallError>,
@@ -205,12 +205,12 @@ pub(crate) fn unserved(
         )
         .then(|| refused(answer.api(), group, answer.code(), None)),
         Err(error @ CallError::Unroutable(_)) => Some(error.clone().into()),
-        // The client tells which brokers cannot be reached.
+        // The client reports unreachable brokers separately.
         Err(_) => None,
     }
 }
 
-/// The coordinator's no, in words.
+/// Converts the coordinator's error code into an error.
 pub(super) fn refused(api: ApiKey, group: &str, code: i16, message: Option<&Str>) -> ConsumerError {
     let subject = Subject::Group(group.to_owned());
     let message = message.map(|text| text.to_string()).filter(|text| !text.is_empty());

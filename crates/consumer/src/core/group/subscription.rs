@@ -1,4 +1,4 @@
-//! What a consumer subscribes to.
+//! A consumer's subscription.
 
 use crate::core::error::ConsumerError;
 use headwater_client::core::{Cluster, MetadataRequestFor};
@@ -9,13 +9,13 @@ use std::sync::Arc;
 /// Topics, by name or by pattern.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Topics {
-    /// These.
+    /// The topics with these names.
     Names(BTreeSet<Arc<str>>),
-    /// Whichever match, now and later; internal ones are left out.
+    /// All current and future topics that match, except internal ones.
     Pattern(Pattern),
 }
 
-/// A regular expression for whole names of topics: in the syntax of RE2, less its rarest parts.
+/// A regular expression that matches whole topic names. The syntax is RE2's, without its rarest features.
 #[derive(Clone, Debug)]
 pub struct Pattern {
     text: String,
@@ -31,10 +31,10 @@ impl PartialEq for Pattern {
 impl Eq for Pattern {}
 
 impl Pattern {
-    /// Reads an expression.
+    /// Compiles a pattern.
     ///
     /// # Errors
-    /// [`ConsumerError::Pattern`] where it is none.
+    /// [`ConsumerError::Pattern`] if it is not a valid regular expression.
     pub fn new(text: impl Into<String>) -> Result<Self, ConsumerError> {
         let text = text.into();
         // Names of topics are ASCII.
@@ -42,7 +42,7 @@ impl Pattern {
             let built = RegexBuilder::new(pattern).unicode(false).build();
             built.map_err(|error| error.to_string())
         };
-        // By itself first: `a)|(b` would be whole between the brackets that are put around it.
+        // Compile it alone first, because the invalid `a)|(b` would become valid inside the added parentheses.
         match compile(&text).and_then(|_| compile(&format!(r"\A(?:{text})\z"))) {
             Ok(regex) => Ok(Self { text, regex }),
             Err(reason) => Err(ConsumerError::Pattern { pattern: text, reason }),
@@ -62,7 +62,7 @@ impl Pattern {
 }
 
 impl Topics {
-    /// The topics' names, as far as the cluster is known.
+    /// The subscribed topic names. A pattern is matched against the cached metadata.
     pub(crate) fn names(&self, cluster: &Cluster) -> BTreeSet<Arc<str>> {
         match self {
             Self::Names(names) => names.clone(),
@@ -75,7 +75,7 @@ impl Topics {
         }
     }
 
-    /// The metadata that tells of these topics.
+    /// The metadata request that covers these topics.
     pub(crate) fn metadata(&self) -> MetadataRequestFor {
         match self {
             Self::Names(names) => {

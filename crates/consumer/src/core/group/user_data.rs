@@ -1,5 +1,5 @@
-//! What members of a classic group tell its leader, and what the leader tells them: Kafka's
-//! `ConsumerProtocol`, a version in front of each message, and the notes of the sticky strategies.
+//! Encodes the subscriptions and assignments of a classic group: Kafka's `ConsumerProtocol`, with a version before each
+//! message, and the user data of the sticky assignors.
 
 use super::assignor::{Assignor, Claim};
 use crate::core::partition::TopicPartition;
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// The version that is written: the first one with racks.
 const VERSION: i16 = 3;
 
-/// What a member subscribes to and has, for one strategy.
+/// Encodes a member's subscription and owned partitions for one assignor.
 pub(super) fn subscription(assignor: Assignor, claim: &Claim) -> Result<Bytes, EncodeError> {
     let owned = by_topic(&claim.owned);
     let user_data = match assignor {
@@ -42,7 +42,7 @@ pub(super) fn subscription(assignor: Assignor, claim: &Claim) -> Result<Bytes, E
     encode(&message)
 }
 
-/// Reads what a member said; versions that are newer than ours are read as ours.
+/// Decodes a member's subscription. A newer version is read as our version.
 pub(super) fn claim(
     assignor: Assignor,
     metadata: Bytes,
@@ -57,7 +57,8 @@ pub(super) fn claim(
         owned.extend(partitions.map(|at| TopicPartition::new(Arc::clone(&name), at)));
     }
     let mut generation = message.generation_id;
-    // Older clients say it in the strategy's own notes; notes that cannot be read say nothing.
+    // Older clients send the owned partitions and the generation in the assignor's user data. Unreadable user data is
+    // ignored.
     if let Some(notes) = message.user_data {
         match assignor {
             Assignor::Sticky if owned.is_empty() => {
@@ -72,7 +73,7 @@ pub(super) fn claim(
     Ok(Claim { topics, owned, generation, instance_id, rack: message.rack_id })
 }
 
-/// What the leader tells a member.
+/// Encodes a member's assignment.
 pub(super) fn assignment(share: &BTreeSet<TopicPartition>) -> Result<Bytes, EncodeError> {
     let assigned = by_topic(share).into_iter().map(|(topic, partitions)| {
         let topic = Str::from(topic);
@@ -84,7 +85,7 @@ pub(super) fn assignment(share: &BTreeSet<TopicPartition>) -> Result<Bytes, Enco
     })
 }
 
-/// Reads what the leader said; no bytes mean no partitions.
+/// Decodes an assignment. Empty bytes mean no partitions.
 pub(super) fn share(assignment: Bytes) -> Result<BTreeSet<TopicPartition>, DecodeError> {
     if assignment.is_empty() {
         return Ok(BTreeSet::new());
@@ -120,7 +121,7 @@ fn decode<M: Message>(bytes: Bytes) -> Result<M, DecodeError> {
     M::decode(&mut reader, version.clamp(0, VERSION))
 }
 
-/// The notes of Java's `StickyAssignor`: what the member had, and in which generation.
+/// The user data of Java's `StickyAssignor`: the member's previous assignment and its generation.
 fn previous(owned: &BTreeMap<&str, Vec<i32>>, generation: i32) -> Bytes {
     let count = |length: usize| i32::try_from(length).unwrap_or(i32::MAX);
     let mut notes = BytesMut::new();
@@ -148,7 +149,7 @@ fn read_previous(mut notes: Bytes) -> Option<(BTreeSet<TopicPartition>, i32)> {
             owned.insert(TopicPartition::new(Arc::clone(&topic), notes.try_get_i32().ok()?));
         }
     }
-    // The first version of the notes ends here.
+    // The first version of the user data has no generation.
     let generation = notes.try_get_i32().unwrap_or(-1);
     Some((owned, generation))
 }
@@ -177,7 +178,7 @@ mod tests {
 
     #[test]
     fn the_notes_of_javas_sticky_strategy_are_read() {
-        // Version 0 of the subscription: topics and notes, nothing else.
+        // Version 0 of the subscription has only topics and user data.
         let owned = Claim { rack: None, ..claimed() };
         let notes = previous(&by_topic(&owned.owned), 7);
         let mut bytes = BytesMut::from(&b"\0\0\0\0\0\x02\0\x01t\0\x01u"[..]);

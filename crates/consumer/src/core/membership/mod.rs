@@ -1,7 +1,7 @@
 //! Membership in a streams group (KIP-1071).
 //!
-//! The caller of a [`StreamsMember`] waits until `due_ms`, sends `request` through [`calls`](crate::calls), and gives the
-//! outcome to `answered`. One request is under way at a time. `headwater_membership` has the classic protocol.
+//! The caller of a [`StreamsMember`] waits until `due_ms`, sends `request` through [`calls`](crate::calls), and gives
+//! the outcome to `answered`. Only one request is in flight at a time. `headwater_membership` has the classic protocol.
 
 mod streams;
 
@@ -11,10 +11,10 @@ use super::error::ConsumerError;
 use super::fetcher::is_passing;
 use headwater_client::core::{AdminError, CallError, Disposition, Unroutable};
 
-/// Keeps an error from the caller if a retry can cure it.
+/// Turns a transient error into `Ok(None)`.
 ///
 /// # Errors
-/// A retry cannot cure it.
+/// The error is not transient.
 pub fn unless_passing<T>(error: ConsumerError) -> Result<Option<T>, ConsumerError> {
     let passes = match &error {
         ConsumerError::Call(AdminError::Call(call))

@@ -16,7 +16,8 @@ use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 use std::collections::BTreeSet;
 
-/// After a change the next heartbeat comes so soon, because more changes follow in a rebalance. The pause then grows by half.
+/// The delay of the next heartbeat after a change. It is short because more changes follow in a rebalance, and then
+/// grows by half each time.
 const QUICK_MS: u64 = 50;
 
 /// Tasks, each as its subtopology and partition.
@@ -29,7 +30,7 @@ pub struct TaskSet {
     pub standby: BTreeSet<(Str, i32)>,
 }
 
-/// News for the caller of a [`StreamsMember`].
+/// An event for the caller of a [`StreamsMember`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum StreamsEvent {
@@ -48,7 +49,7 @@ pub struct StreamsMember {
     epoch: i32,
     target: Option<TaskSet>,
     held: TaskSet,
-    /// An answer was lost. Apache Kafka names an assignment only once, or to a member that joins.
+    /// Whether a response may have been lost. Apache Kafka sends an assignment only once, or to a member that joins.
     may_have_missed: bool,
     status: Vec<Status>,
     endpoints: Option<Vec<EndpointToPartitions>>,
@@ -99,14 +100,14 @@ impl StreamsMember {
         StreamsGroupHeartbeatRequest { group_id, member_id, member_epoch: -1, ..Default::default() }
     }
 
-    /// The caller has no tasks beside those of the newest [`StreamsEvent::Assigned`].
+    /// Confirms that the caller has released all tasks except those of the newest [`StreamsEvent::Assigned`].
     pub fn confirm(&mut self) {
         if let Some(target) = self.target.as_ref().filter(|target| **target != self.held) {
             (self.held, self.due_ms) = (target.clone(), 0);
         }
     }
 
-    /// Takes the outcome of the last request.
+    /// Handles the outcome of the last request.
     ///
     /// # Errors
     /// The coordinator has refused the member. If the caller goes on, the member retries.
@@ -141,19 +142,19 @@ impl StreamsMember {
         unless_passing(error)
     }
 
-    /// The name under which the member commits offsets, once it has joined.
+    /// The identity for offset commits, once the member has joined.
     pub fn identity(&self) -> Option<GroupMember> {
         let mut member = GroupMember::outside(&*self.join.group_id);
         (member.member_id, member.epoch) = (self.join.member_id.to_string(), self.epoch);
         (self.epoch != 0).then_some(member)
     }
 
-    /// The coordinator's remarks, such as missing topics.
+    /// The coordinator's status messages, such as missing topics.
     pub fn status(&self) -> &[Status] {
         &self.status
     }
 
-    /// The partitions behind each instance's endpoint, if they have changed since the last call.
+    /// The partitions served by each instance's endpoint, if they have changed since the last call.
     pub fn take_endpoints(&mut self) -> Option<Vec<EndpointToPartitions>> {
         self.endpoints.take()
     }

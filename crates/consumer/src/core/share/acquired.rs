@@ -9,7 +9,7 @@ use headwater_protocol::messages::share_acknowledge::AcknowledgementBatch;
 use headwater_protocol::messages::share_fetch::AcquiredRecords;
 use headwater_protocol::records::{BatchError, FetchedBatches, ReceivedBatches};
 
-/// Records that are decoded between two looks at the end of the acquired offsets.
+/// The number of records decoded between checks for the end of the acquired offsets.
 const STEP_RECORDS: usize = 64;
 
 /// The content of one partition's answer.
@@ -42,8 +42,8 @@ pub(super) fn read(source: &TopicPartition, bytes: Bytes, ranges: &[AcquiredReco
         }
     }
     let damage = first_damage.or(damage.map(|cause| (reader.next, cause)));
-    // A gap is archived for good, so it takes proof that there is no record. The offsets in the
-    // header of a damaged batch prove nothing.
+    // The broker archives a gap permanently, so report one only if it is certain that there is no record. The offsets
+    // in a damaged batch's header cannot be trusted.
     let proven_end = match (&damage, is_cut) {
         (Some(_), _) => 0,
         (None, true) => reader.next,
@@ -93,7 +93,7 @@ fn disjoint(ranges: &[AcquiredRecords]) -> Vec<AcquiredRecords> {
 struct Reader<'a> {
     ranges: &'a [AcquiredRecords],
     next: i64,
-    /// Of the keys and values that were decoded.
+    /// The total size of the decoded keys and values.
     bytes: usize,
     records: Vec<(Record, u16)>,
 }

@@ -16,45 +16,45 @@ use std::collections::VecDeque;
 /// A request to the cluster. Each gets exactly one [`Outcome`].
 #[derive(Debug)]
 pub enum Call {
-    /// For metadata.
+    /// Refreshes the metadata.
     Refresh(MetadataRequestFor),
-    /// To the group's coordinator.
+    /// A heartbeat to the group's coordinator.
     Heartbeat(ShareGroupHeartbeatRequest),
-    /// For records of one broker.
+    /// Fetches records from one broker.
     Fetch(BrokerId, ShareFetchRequest),
-    /// To the same broker, on the same connection.
+    /// Acknowledges records, on the connection that fetched them.
     Acknowledge(BrokerId, ShareAcknowledgeRequest),
 }
 
 /// The result of a [`Call`].
 #[derive(Debug)]
 pub enum Outcome {
-    /// Of [`Call::Refresh`].
+    /// The outcome of [`Call::Refresh`].
     Refreshed(Result<(), CallError>),
-    /// Of [`Call::Heartbeat`].
+    /// The outcome of [`Call::Heartbeat`].
     Heartbeat(Result<ShareGroupHeartbeatResponse, CallError>),
-    /// Of [`Call::Fetch`], with the version that was used.
+    /// The outcome of [`Call::Fetch`], with the API version that was used.
     Fetched(BrokerId, Result<(i16, ShareFetchResponse), CallError>),
-    /// Of [`Call::Acknowledge`].
+    /// The outcome of [`Call::Acknowledge`].
     Acknowledged(BrokerId, Result<ShareAcknowledgeResponse, CallError>),
 }
 
 /// The shell's next step.
 #[derive(Debug)]
 pub enum Action {
-    /// Begin this, and ask again.
+    /// Start this call, then poll again.
     Call(Call),
     /// A partition has a newer leader than the metadata says.
     Learn(LeaderHint),
     /// Acknowledgements were confirmed, or have failed.
     Acknowledged(Acknowledged),
-    /// So many locks ended before their records were acknowledged.
+    /// This many locks ended before their records were acknowledged.
     LocksLost(TopicPartition, usize),
     /// A failure for the log. The consumer carries on.
     Warn(ConsumerError),
-    /// Nothing before that time, unless an answer comes or the application does something.
+    /// Wait until the deadline, a response, or a call from the application.
     Wait {
-        /// On the clock of `now_ms`.
+        /// The deadline, on the clock of `now_ms`.
         until_ms: u64,
     },
     /// The consumer was closed and has left.
@@ -76,7 +76,7 @@ pub struct Acknowledged {
 #[derive(Debug, Default)]
 pub(super) struct Output {
     pub actions: VecDeque<Action>,
-    /// For the application.
+    /// Errors to report to the application.
     pub errors: VecDeque<ConsumerError>,
     pub needs_metadata: bool,
 }

@@ -1,4 +1,4 @@
-//! Joins the member, the sessions and the application.
+//! The share consumer's state machine, which connects the member, the sessions and the application.
 //!
 //! Nothing is prefetched: a record's lock runs from the moment it is acquired, and each expiry uses
 //! up one of its deliveries. So fetches go out only while the application waits for records.
@@ -40,7 +40,7 @@ pub struct Consumer {
     records: VecDeque<ShareRecord>,
     /// Taken in implicit mode, and not yet acknowledged.
     taken: BTreeMap<(u64, Key, i64), ShareRecord>,
-    /// Records that the application waits for.
+    /// The number of records that the application is waiting for.
     demand: usize,
     /// When the application last asked for records, or stopped waiting for them.
     active_ms: u64,
@@ -89,10 +89,10 @@ impl Consumer {
         self.member.assignment.len()
     }
 
-    /// Gives up to `count` records. If there are none, so many are fetched.
+    /// Returns at most `count` records. If none are buffered, it requests a fetch for that many.
     ///
     /// # Errors
-    /// The oldest failure that the application has not heard of.
+    /// The oldest error that has not been reported yet.
     pub fn take(&mut self, now_ms: u64, count: usize) -> Result<Vec<ShareRecord>, ConsumerError> {
         (self.active_ms, self.demand) = (now_ms, 0);
         if self.is_draining {
@@ -155,7 +155,7 @@ impl Consumer {
         }
     }
 
-    /// Whether [`Consumer::poll`] has told the outcome of every acknowledgement.
+    /// Whether [`Consumer::poll`] has reported the outcome of every acknowledgement.
     pub fn is_settled(&self) -> bool {
         self.out.actions.is_empty() && self.sessions.values().all(Session::is_settled)
     }
@@ -172,7 +172,7 @@ impl Consumer {
         self.close_by_ms.get_or_insert(now_ms.saturating_add(CLOSE_MS));
     }
 
-    /// Takes in the outcome of a call.
+    /// Handles the outcome of a call.
     pub fn answered(&mut self, now_ms: u64, outcome: Outcome) {
         let out = &mut self.out;
         match outcome {
@@ -279,7 +279,8 @@ impl Consumer {
             }
             is_wanted
         });
-        // The application may have stopped waiting, so it has to ask again.
+        // Clear the demand once records arrive. The application may have stopped waiting, so it must poll again for
+        // more.
         if self.demand > 0 && !self.records.is_empty() {
             (self.active_ms, self.demand) = (now_ms, 0);
         }
@@ -315,9 +316,10 @@ impl Consumer {
         let ready: Vec<_> = ready.map(|(&broker, session)| (session.resume_ms, broker)).collect();
         let &(_, broker) = ready.iter().min()?;
         let mut others = self.sessions.iter().filter(|(other, _)| **other != broker);
-        // Brokers that have to take turns share the wait, too.
+        // If the brokers have to be fetched from in turns, divide the maximum wait among the turns.
         let turns = i32::try_from(self.sessions.len().div_ceil(self.demand)).unwrap_or(i32::MAX);
-        // An idle broker must not keep the part of one that is busy with acknowledgements.
+        // Limit an idle broker to its share of the demand, so that it cannot tie up the share of one that is busy with
+        // acknowledgements.
         let leaders = self.sessions.values().filter(|session| !session.wanted.is_empty()).count();
         let parts = if self.sessions.get(&broker)?.has_records { 1 } else { leaders };
         let quota = Quota {

@@ -30,7 +30,7 @@ pub(super) struct Member {
     epoch: i32,
     /// Whether the coordinator may know this member.
     has_joined: bool,
-    /// The epoch of the request under way.
+    /// The member epoch of the heartbeat in flight.
     under_way: Option<i32>,
     /// The subscription in the last request, unless that failed.
     told: Option<BTreeSet<String>>,
@@ -59,7 +59,7 @@ impl Member {
         !self.has_joined && self.under_way.is_none()
     }
 
-    /// The heartbeat that is due. A member that is not to stay leaves, and may join again later.
+    /// The heartbeat that is due, if any. If `stays` is false, the member leaves and may rejoin later.
     pub fn poll(&mut self, now_ms: u64, stays: bool) -> Option<ShareGroupHeartbeatRequest> {
         let has_changed = self.told.as_ref().is_some_and(|told| *told != self.topics);
         let is_due = if stays { has_changed || self.next_ms <= now_ms } else { self.has_joined };
@@ -95,7 +95,7 @@ impl Member {
         outcome: Result<ShareGroupHeartbeatResponse, CallError>,
         out: &mut Output,
     ) {
-        // If the coordinator misses the farewell, the member's session times out.
+        // A leave request is not retried. If the coordinator misses it, the member's session times out.
         if self.under_way.take().is_none_or(|epoch| epoch == LEAVING) {
             return;
         }

@@ -17,7 +17,7 @@ pub enum Acknowledgement {
     Release = 2,
     /// The work can never succeed. The group does not get the record again.
     Reject = 3,
-    /// The work goes on, so the lock starts anew. This needs Headwater or Apache Kafka 4.2.
+    /// The work continues, so the lock's timer restarts. This needs Headwater or Apache Kafka 4.2.
     Renew = 4,
 }
 
@@ -28,7 +28,7 @@ pub struct ShareRecord {
     pub(super) delivery_count: u16,
     pub(super) broker: BrokerId,
     pub(super) key: Key,
-    /// Names the answer that brought it, so that an old delivery cannot acknowledge a new one.
+    /// Identifies the fetch response that delivered it, so that an old delivery cannot acknowledge a new one.
     pub(super) serial: u64,
 }
 

@@ -1,7 +1,7 @@
 //! The share session with one broker, and the locks that were granted in it.
 //!
-//! One request is under way at a time, because each carries the next epoch. Acknowledgements travel
-//! in requests of their own, so their answer never waits for records.
+//! Only one request is in flight at a time, because each carries the next session epoch. Acknowledgements are sent in
+//! separate requests, so that their response never waits for records.
 
 use super::action::{Action, Output, batch};
 use super::member::Member;
@@ -39,10 +39,10 @@ const NO_RENEWAL: ConsumerError = ConsumerError::Unsupported {
 #[derive(Debug)]
 struct Lock {
     serial: u64,
-    /// Counted from the answer, so the broker's lock has ended by then.
+    /// Measured from the arrival of the response, so the broker's lock has certainly expired by then.
     expires_ms: u64,
     renew_ms: u64,
-    /// Waits to be sent.
+    /// The acknowledgement that is queued for sending.
     acknowledgement: Option<Acknowledgement>,
 }
 
@@ -57,7 +57,7 @@ impl Lock {
 struct Held {
     source: TopicPartition,
     locks: BTreeMap<i64, Lock>,
-    /// For offsets that gave no record; they wait to be sent.
+    /// Queued acknowledgements for acquired offsets that yielded no record.
     unread: Vec<AcknowledgementBatch>,
 }
 
@@ -74,8 +74,8 @@ impl Held {
         self.locks.values().any(|lock| lock.acknowledgement == Some(Acknowledgement::Renew))
     }
 
-    /// Forgets the locks that have ended. The broker would refuse a whole partition's
-    /// acknowledgements for one of them.
+    /// Drops the locks that have ended. One such lock would make the broker reject all acknowledgements of the
+    /// partition.
     fn lose(&mut self, has_ended: impl Fn(i64, &Lock) -> bool, out: &mut Output) {
         let before = self.locks.len();
         let mut unsent = Vec::new();
@@ -138,11 +138,11 @@ enum UnderWay {
     Acknowledge { sent: Sent, closes: bool },
 }
 
-/// The consumer's terms for one fetch.
+/// The limits for one fetch.
 pub(super) struct Quota {
     pub records: usize,
     pub is_strict: bool,
-    /// Another broker has records, so this fetch must not keep its quota waiting.
+    /// Another broker has records, so this fetch must return at once instead of tying up its quota.
     pub is_probe: bool,
     pub wait_ms: i32,
 }
@@ -202,7 +202,7 @@ impl Session {
             && !self.held.values().any(Held::has_acknowledgements)
     }
 
-    /// Records that the fetch under way may bring.
+    /// The number of records that the fetch in flight may return.
     pub fn reserved(&self) -> usize {
         match self.under_way {
             Some(UnderWay::Fetch { records, .. }) => records,
@@ -282,8 +282,8 @@ impl Session {
         } else if self.held.is_empty() {
             quota.wait_ms
         } else {
-            // Acknowledgements queue behind this request. They must be in time, and they may open
-            // a full window. So the wait is a fraction of the time that the work has taken so far.
+            // Acknowledgements queue behind this fetch. They must arrive before the locks expire, and may unblock a
+            // partition at its in-flight limit. So wait only a fraction of the processing time so far.
             let worked_ms = now_ms.saturating_sub(self.acquired_ms);
             let wait_ms = (worked_ms / 4).max(SHARE_WAIT_MIN_MS).min(self.lock_ms / 6);
             quota.wait_ms.min(i32::try_from(wait_ms).unwrap_or(i32::MAX))
@@ -317,7 +317,7 @@ impl Session {
         }
     }
 
-    /// The request for the acknowledgements that wait. It closes a session that has no more use.
+    /// Builds the request for the queued acknowledgements. It also closes a session that is no longer needed.
     pub fn acknowledgements(&mut self, member: &Member) -> Option<ShareAcknowledgeRequest> {
         if self.under_way.is_some() || self.epoch == OPENING {
             return None;
@@ -327,8 +327,8 @@ impl Session {
         if !closes && self.is_settled() {
             return None;
         }
-        // A group may forbid renewals, and a refusal hits all acknowledgements of a partition. So
-        // renewals and decisions take turns.
+        // A group may forbid renewals, and a rejection fails all acknowledgements of a partition. So renewals and other
+        // acknowledgements alternate in separate requests.
         let is_renew_ack = self.held.values().any(Held::has_renewals)
             && !(self.has_renewed && self.held.values().any(Held::has_decisions));
         let mut sent = Sent::new();
@@ -428,7 +428,7 @@ impl Session {
         let read = acquired::read(&source, data.records.into_memory().unwrap_or_default(), &ranges);
         let new = || Held { source, locks: BTreeMap::new(), unread: Vec::new() };
         let held = self.held.entry(key).or_insert_with(new);
-        // An offset comes again only after its lock has ended.
+        // The broker redelivers an offset only after its lock has ended, so drop the old lock.
         let is_acquired =
             |at: i64| ranges.iter().any(|it| (it.first_offset..=it.last_offset).contains(&at));
         held.lose(|offset, _| is_acquired(offset), out);
@@ -565,7 +565,7 @@ pub(super) fn lock_lost(record: &ShareRecord) -> ConsumerError {
     ConsumerError::LockLost { partition: record.source().clone(), offset: record.offset() }
 }
 
-/// A third of the lock's duration leaves time for a second attempt.
+/// Renews after a third of the lock's duration, which leaves time for a second attempt.
 fn renewal_ms(now_ms: u64, lock_ms: u64) -> u64 {
     now_ms.saturating_add(lock_ms.div_ceil(3))
 }

@@ -14,7 +14,7 @@ const RETRY_DELAY_MAX: &str = "share.retry.delay.max.ms";
 const NO_OFFSETS: &str = "a share consumer acknowledges records, and commits no offsets";
 const NO_ASSIGNOR: &str = "share groups have one protocol, and the broker assigns their partitions";
 
-/// Settings of other consumers that Java's share consumer refuses too.
+/// Settings of the regular consumer that are rejected here, as in Java's share consumer.
 const REFUSED: &[(&str, &str)] = &[
     ("auto.offset.reset", "set share.auto.offset.reset on the group"),
     ("enable.auto.commit", NO_OFFSETS),
@@ -58,10 +58,10 @@ pub struct ShareConfig {
 }
 
 impl ShareConfig {
-    /// The defaults, for a member of `group` in the cluster at `host:port`, several with commas.
+    /// The default settings for a member of `group`. `bootstrap` is a comma-separated list of `host:port`.
     ///
     /// # Errors
-    /// [`ConfigError::Bootstrap`] if that is no address.
+    /// [`ConfigError::Bootstrap`] if an address is invalid.
     pub fn new(bootstrap: &str, group: impl Into<String>) -> Result<Self, ConfigError> {
         let consumer = ConsumerConfig::new(bootstrap)?.group(group);
         Ok(Self { consumer, options: Options::default(), retry_delay: RetryDelay::DEFAULT })
@@ -70,7 +70,7 @@ impl ShareConfig {
     /// Reads Java's names and values, and those of [`ShareConfig::retry_delay`].
     ///
     /// # Errors
-    /// The first property that is unknown, has no such value, or does not apply to share groups.
+    /// The first property that is unknown, has an invalid value, or does not apply to share groups.
     pub fn from_properties<K: AsRef<str>, V: AsRef<str>>(
         properties: impl IntoIterator<Item = (K, V)>,
     ) -> Result<Self, ConfigError> {
@@ -103,7 +103,8 @@ impl ShareConfig {
         properties.retain(|(name, _)| !matches!(name.as_ref(), RETRY_DELAY | RETRY_DELAY_MAX));
         let consumer =
             ConsumerConfig::from_properties(properties).map_err(|error| match error {
-                // A misspelt mode must not pass for a setting of some other client.
+                // Suggest the nearest share setting, so that a misspelt mode is not mistaken for another client's
+                // setting.
                 ConfigError::Unknown { name, nearest: None } => ConfigError::unknown(
                     &name,
                     [ACKNOWLEDGEMENT_MODE, ACQUIRE_MODE, RETRY_DELAY, RETRY_DELAY_MAX],
@@ -120,8 +121,8 @@ impl ShareConfig {
         self
     }
 
-    /// Gives at most so many records at a time (`max.poll.records`). The broker may lock more, up to
-    /// the end of a batch, and the next poll gives those.
+    /// The maximum number of records that one poll returns (`max.poll.records`). The broker may lock more, up to the
+    /// end of a batch, and the next poll returns those.
     #[must_use]
     pub fn poll_records_max(mut self, count: usize) -> Self {
         self.consumer = self.consumer.poll_records_max(count);

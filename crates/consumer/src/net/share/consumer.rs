@@ -53,7 +53,7 @@ pub struct ShareConsumer {
     pub(super) retry_delay: RetryDelay,
 }
 
-/// A delivery with its key and its value as types.
+/// A delivered record with its deserialized key and value.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct TypedShareRecord<K, V> {
@@ -95,7 +95,7 @@ impl ShareConsumer {
     /// A consumer without a subscription, in the current tokio runtime. Nothing is connected yet.
     ///
     /// # Errors
-    /// Settings that cannot work, or no runtime.
+    /// The settings are invalid, or there is no tokio runtime.
     pub fn new(config: ShareConfig) -> Result<Self, ConfigError> {
         Self::with_security(config, Security::default())
     }
@@ -142,13 +142,12 @@ impl ShareConsumer {
 
     /// Waits for records: at least one, and at most `max.poll.records`.
     ///
-    /// Cancel-safe: the next poll gives the records that a dropped one has asked for. In implicit
-    /// mode a poll accepts the earlier records as soon as it begins.
+    /// Cancel-safe: the next poll returns the records that a dropped one requested. In implicit mode a poll accepts the
+    /// earlier records as soon as it begins.
     ///
     /// # Errors
-    /// A refusal that no retry helps with, a cluster that has never answered, or
-    /// [`ConsumerError::BatchReleased`]. The next poll carries on. Lost connections and new leaders
-    /// are no errors here.
+    /// A non-retriable error, a cluster that has never responded, or [`ConsumerError::BatchReleased`]. The consumer can
+    /// be polled again. Lost connections and leader changes are not errors here.
     pub async fn poll(&mut self) -> Result<Vec<ShareRecord>, ConsumerError> {
         self.shared.change(|core, _| core.accept_taken());
         self.take(self.records_max).await
@@ -173,7 +172,7 @@ impl ShareConsumer {
             let parts = record.key_as::<K>().and_then(|key| Ok((key, record.value_as::<V>()?)));
             match &parts {
                 Ok(_) => {}
-                // Releases would use up all its deliveries within a moment of the outage.
+                // Releasing the record would use up all its delivery attempts right at the start of the outage.
                 Err(error) if error.cause.is_unavailable() => {
                     self.shared.change(|core, _| core.exempt(&record));
                 }
@@ -192,14 +191,14 @@ impl ShareConsumer {
 
     /// Waits until every acknowledgement so far is confirmed or has failed.
     ///
-    /// Cancel-safe: the next commit tells the outcomes that a dropped one would have told.
+    /// Cancel-safe: the next commit returns the outcomes that a dropped one would have returned.
     pub async fn commit(&mut self) -> ShareCommit {
         self.shared.change(|core, _| core.accept_taken());
         self.outcomes(|state| state.core.is_settled()).await
     }
 
-    /// Sends the acknowledgements that wait, releases all other records and leaves the group. It
-    /// gives up after 30 seconds.
+    /// Sends the pending acknowledgements, releases all other records and leaves the group. It gives up after 30
+    /// seconds.
     ///
     /// Closing accepts nothing. In implicit mode, commit first if the last records are done.
     pub async fn close(self) -> ShareCommit {

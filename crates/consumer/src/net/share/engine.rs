@@ -16,7 +16,7 @@ use tokio::sync::Notify;
 
 pub(super) struct Shared {
     pub state: Mutex<State>,
-    /// The application has done something that the task must look at.
+    /// Wakes the task after the application has changed the state.
     pub changed: Notify,
     pub client: Client,
 }
@@ -34,7 +34,7 @@ pub(super) struct State {
 }
 
 impl State {
-    /// Asks the core for its next action, and takes note of the reports on the way.
+    /// Polls the core for its next action, and records any outcomes and warnings that come first.
     fn next_action(&mut self, client: &Client, now_ms: u64) -> Action {
         let cluster = client.cluster();
         loop {
@@ -50,7 +50,7 @@ impl State {
         }
     }
 
-    /// Closes the core past every deadline, so that it fails the open acknowledgements.
+    /// Closes the core and polls it as if every deadline had passed, so that it fails the pending acknowledgements.
     pub fn flush(&mut self, client: &Client) {
         self.core.close(0);
         while matches!(self.next_action(client, u64::MAX), Action::Learn(_)) {}
@@ -81,7 +81,7 @@ impl Shared {
         Self { state: Mutex::new(state), changed: Notify::new(), client }
     }
 
-    /// Gives the core an input, with the time, and has the task look at it.
+    /// Calls `change` with the core and the current time, and wakes the task.
     pub fn change(&self, change: impl FnOnce(&mut Consumer, u64)) {
         change(&mut self.state.lock().core, self.client.now_ms());
         self.changed.notify_one();
@@ -97,7 +97,7 @@ impl Shared {
     }
 }
 
-/// Ends all waits, also if the runtime drops the task.
+/// Wakes all waiters when the task ends, even if the runtime drops the task.
 struct Ending(Arc<Shared>);
 
 impl Drop for Ending {

@@ -53,11 +53,10 @@ type Joined = Result<(Id, Result<(), JobError>), JoinError>;
 impl ShareConsumer {
     /// Runs `handler` for each record, each in a task of its own, until `shutdown` completes.
     ///
-    /// - At most `concurrency` handlers run at a time (0 counts as 1), and records are fetched only
-    ///   for the free places.
+    /// - At most `concurrency` handlers run at a time (0 counts as 1), and records are fetched only for the free slots.
     /// - `Ok` accepts the record, and a [`JobError`] releases or rejects it. A panic releases it.
-    /// - A release follows [a delay](super::ShareConfig::retry_delay) that grows with the delivery
-    ///   count. The record stays locked meanwhile. Up to `max.poll.records` such records take no place.
+    /// - A release follows [a delay](super::ShareConfig::retry_delay) that grows with the delivery count. The record
+    ///   stays locked meanwhile. Up to `max.poll.records` such records occupy no slot.
     /// - Locks are renewed for as long as a handler runs. Give work that may hang a timeout.
     /// - At shutdown the running handlers finish and are acknowledged, and the consumer closes.
     ///   That releases the delayed records. Dropping the future aborts the handlers instead,
@@ -84,8 +83,8 @@ impl ShareConsumer {
     /// ```
     ///
     /// # Errors
-    /// A failure that no retry helps with, such as a missing permission or codec. The running
-    /// handlers finish first. Other failures, and acknowledgements that were not confirmed, are logged.
+    /// A non-retriable failure, such as a missing permission or codec. The running handlers finish first. Other
+    /// failures, and acknowledgements that were not confirmed, are logged.
     pub async fn work<H, F>(
         self,
         concurrency: usize,
@@ -104,7 +103,8 @@ impl ShareConsumer {
         let mut running = BTreeMap::new();
         let mut delayed = JoinSet::<ShareRecord>::new();
         let outcome = loop {
-            // Too many delayed records take places, so that an outage cannot draw the whole queue into memory.
+            // Delayed records beyond `records_max` occupy slots, so that an outage cannot pull the whole queue into
+            // memory.
             let busy = tasks.len() + delayed.len().saturating_sub(self.records_max);
             let free = concurrency.max(1).saturating_sub(busy).min(self.records_max);
             tokio::select! {

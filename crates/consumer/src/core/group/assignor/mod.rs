@@ -1,8 +1,8 @@
-//! How the leader of a classic group shares out the partitions: Java's strategies, by Java's names,
-//! so that members of both kinds can be in one group.
+//! The assignors that the leader of a classic group runs. They use Java's strategies and names, so that Java and Rust
+//! members can share a group.
 //!
-//! Only the leader's word counts, so the results need not be Java's to the last partition; range
-//! and round robin are. Racks (KIP-881) count for all but range, whose neighbours stay together.
+//! Only the leader computes the assignment, so results need not match Java's exactly; range and round robin do. All are
+//! rack-aware (KIP-881) except range, which keeps consecutive partitions together.
 
 mod racks;
 mod range;
@@ -20,13 +20,15 @@ use std::sync::Arc;
 /// A strategy of `partition.assignment.strategy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Assignor {
-    /// `range`: of each topic a run of neighbours, so that the same numbers of two topics meet.
+    /// `range`: consecutive partitions of each topic, so that one member gets the same partition numbers of different
+    /// topics.
     Range,
     /// `roundrobin`: all partitions in turn.
     RoundRobin,
     /// `sticky`: equal shares, and as few moves as that allows.
     Sticky,
-    /// `cooperative-sticky`: the same, and whoever keeps a partition reads on meanwhile (KIP-429).
+    /// `cooperative-sticky`: like `sticky`, but members keep consuming the partitions that they retain during a
+    /// rebalance (KIP-429).
     CooperativeSticky,
 }
 
@@ -59,12 +61,12 @@ impl Assignor {
         })
     }
 
-    /// Whether members keep their partitions while the group shares anew.
+    /// Whether members keep their partitions during a rebalance.
     pub(crate) fn is_cooperative(self) -> bool {
         self == Self::CooperativeSticky
     }
 
-    /// Shares out the partitions of the topics, given by their number, among the members.
+    /// Assigns the topics' partitions to the members.
     pub(crate) fn share(self, topics: &Topics, members: &Members, racks: &Racks) -> Shares {
         let near = |shares| racks::exchange(shares, members, racks);
         match self {
@@ -84,22 +86,22 @@ pub(crate) type Topics = BTreeMap<Arc<str>, i32>;
 /// Members by their ids.
 pub(crate) type Members = BTreeMap<Str, Claim>;
 
-/// What each member gets.
+/// The partitions assigned to each member.
 pub(crate) type Shares = BTreeMap<Str, BTreeSet<TopicPartition>>;
 
-/// What a member subscribes to and what it had.
+/// A member's subscription and its previously owned partitions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Claim {
     pub topics: BTreeSet<Arc<str>>,
     pub owned: BTreeSet<TopicPartition>,
-    /// In which generation it had them; -1 where it does not say.
+    /// The generation in which it owned them; -1 if it is not given.
     pub generation: i32,
     pub instance_id: Option<Str>,
-    /// Where it is, if it says so.
+    /// The member's rack, if it has one.
     pub rack: Option<Str>,
 }
 
-/// Members in Java's order: static ones first, by their lasting names.
+/// Members in Java's order: static ones first, sorted by `group.instance.id`.
 fn in_order(members: &Members) -> Vec<(&Str, &Claim)> {
     let mut sorted: Vec<_> = members.iter().collect();
     sorted.sort_by(|(a_id, a), (b_id, b)| match (&a.instance_id, &b.instance_id) {

@@ -1,8 +1,7 @@
-//! Racks (KIP-881): who reads from a replica in its own rack spares the traffic between racks.
+//! Rack-aware assignment (KIP-881). Reading from a replica in the member's own rack avoids cross-rack traffic.
 //!
-//! Once the partitions are shared out, members exchange them one for one as long as more of them are
-//! read nearby then. Shares stay as equal as they were, and whoever has what is near keeps it: the
-//! next round changes nothing.
+//! After the initial assignment, members swap partitions one for one as long as that makes more of them rack-local. The
+//! balance is preserved, and members keep their rack-local partitions, so the next rebalance changes nothing.
 
 use super::{Members, Shares};
 use crate::core::partition::TopicPartition;
@@ -12,12 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The racks that hold a replica of each partition, where brokers have racks.
 pub(crate) type Racks = BTreeMap<TopicPartition, BTreeSet<Str>>;
 
-/// Partitions of one kind that are tried for an exchange: where members subscribe to different
-/// topics, not each will do.
+/// The maximum number of partitions of one `Kind` to try for a swap. If subscriptions differ, not every one is
+/// eligible.
 const TRIED_MAX: usize = 32;
 
-/// What partitions have in common that are alike in an exchange: their owner's rack and the racks
-/// of their replicas.
+/// Groups the partitions that are equivalent in a swap: their owner's rack and the racks of their replicas.
 type Kind = (Option<Str>, BTreeSet<Str>);
 
 pub(super) fn exchange(shares: Shares, members: &Members, racks: &Racks) -> Shares {
@@ -26,7 +24,7 @@ pub(super) fn exchange(shares: Shares, members: &Members, racks: &Racks) -> Shar
     }
     let mut exchange = Exchange::new(&shares, members, racks);
     let partitions: Vec<_> = exchange.owners.keys().cloned().collect();
-    // Each exchange brings a partition nearer, so it ends.
+    // The loop terminates, because each swap increases the number of rack-local partitions.
     loop {
         let improved = partitions.iter().filter(|partition| exchange.improve(partition));
         if improved.count() == 0 {
@@ -80,8 +78,8 @@ impl<'a> Exchange<'a> {
         self.kinds.entry(kind).or_default().insert(partition.clone());
     }
 
-    /// Exchanges a partition that is far from its owner, if that brings more partitions nearer than
-    /// it takes away. Says whether it did.
+    /// Swaps a partition that has no replica in its owner's rack, if that increases the number of rack-local
+    /// partitions. Returns whether it did.
     fn improve(&mut self, far: &TopicPartition) -> bool {
         let Some(owner) = self.owners.get(far).cloned() else { return false };
         let (rack, replicas) = self.kind(far, &owner);

@@ -1,5 +1,4 @@
-//! Of each topic every member gets neighbours; the first members get one more where it does not
-//! come out even.
+//! Each member gets consecutive partitions of each topic. If they do not divide evenly, the first members get one more.
 
 use super::{Members, Shares, Topics, in_order, nothing};
 use crate::core::partition::TopicPartition;

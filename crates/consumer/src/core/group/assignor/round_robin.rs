@@ -1,4 +1,4 @@
-//! All partitions of all topics, dealt like cards to those who subscribe to the topic.
+//! Assigns the partitions of all topics in turn to the members that subscribe to them.
 
 use super::{Members, Shares, Topics, in_order, nothing};
 use crate::core::partition::TopicPartition;

@@ -1,8 +1,8 @@
-//! Shares as equal as the subscriptions allow, reached with few moves.
+//! Balances the assignment as far as the subscriptions allow, with few moves.
 //!
-//! Everybody keeps what they had and still may have. What is left over goes to whoever has least;
-//! then partitions move from members that have two or more too many. Each move makes the shares
-//! more equal, so it ends.
+//! Each member keeps the partitions that it owned and may still own. The rest go to the least loaded subscriber. Then
+//! partitions move from members that have at least two more than another subscriber. Each move improves the balance, so
+//! this terminates.
 
 use super::{Members, Shares, Topics, nothing};
 use crate::core::partition::TopicPartition;
@@ -48,8 +48,8 @@ pub(super) fn share(topics: &Topics, members: &Members) -> Shares {
     shares
 }
 
-/// The shares less what another member still has: it must give that up first, and the group
-/// shares once more then (KIP-429).
+/// Withholds the partitions that another member still owns. That member must revoke them first, and a second rebalance
+/// then assigns them (KIP-429).
 pub(super) fn without_moves(mut shares: Shares, members: &Members) -> Shares {
     for (member, share) in &mut shares {
         share.retain(|partition| {
@@ -60,8 +60,8 @@ pub(super) fn without_moves(mut shares: Shares, members: &Members) -> Shares {
     shares
 }
 
-/// Who keeps what: the latest generation that claims a partition has it. Where two claim it in the
-/// same one, neither can be believed.
+/// The previous owner of each partition. The claim with the latest generation wins; if two share that generation, both
+/// are ignored.
 fn kept(topics: &Topics, members: &Members) -> BTreeMap<TopicPartition, Str> {
     let mut claims: BTreeMap<&TopicPartition, (i32, Option<&Str>)> = BTreeMap::new();
     for (member, claim) in members {
@@ -86,7 +86,7 @@ fn kept(topics: &Topics, members: &Members) -> BTreeMap<TopicPartition, Str> {
     believed.collect()
 }
 
-/// How many partitions each member has, the least first.
+/// The number of partitions of each member, also sorted by load.
 struct Loads {
     of: BTreeMap<Str, i64>,
     sorted: BTreeSet<(i64, Str)>,
@@ -113,7 +113,7 @@ impl Loads {
         self.of.insert(member.clone(), load + by);
     }
 
-    /// Who has least of those that subscribe to the topic.
+    /// The least loaded member that subscribes to the topic, and its load.
     fn least_of(&self, topic: &str, members: &Members) -> Option<(Str, i64)> {
         let subscribes =
             |member: &Str| members.get(member).is_some_and(|claim| claim.topics.contains(topic));

@@ -1,4 +1,4 @@
-//! What every strategy promises, and what each has of its own.
+//! Tests of the guarantees that all assignors share, and of each one's own behaviour.
 
 use super::*;
 use proptest::prelude::*;
@@ -119,7 +119,7 @@ proptest! {
             claim.generation = 1;
         }
         prop_assert_eq!(&Assignor::Sticky.share(&topics, &members, &Racks::new()), &first);
-        // Nobody could take one of another's partitions and still have no more than it.
+        // No move of a partition to another subscriber would improve the balance.
         for (owner, share) in &first {
             for partition in share {
                 let takers = members.iter().filter(|(_, claim)| claim.topics.contains(&partition.topic));
@@ -179,7 +179,7 @@ proptest! {
             let shares = assignor.share(&topics, &members, &racks);
             let counts = |shares: &Shares| shares.values().map(BTreeSet::len).collect::<Vec<_>>();
             prop_assert_eq!(counts(&shares), counts(&blind));
-            // In each rack so many can be near as it has partitions, and as its members take.
+            // A rack's local partitions are limited by how many it hosts, and by how many its members are assigned.
             let taken: usize = counts(&shares).iter().take(2).sum();
             let left = racks.values().filter(|racks| racks.contains("a")).count();
             let all = racks.len();
