@@ -1,9 +1,9 @@
-//! How long a history of 1,000,000 operations takes to judge:
+//! Measures how long it takes to check a history of 1,000,000 operations:
 //! `cargo run --release -p headwater-history --example million [OPERATIONS]`.
 //!
-//! Half of them send one value each (8 producers, half of them idempotent, up to five on the way at
-//! once), a quarter are transactions of two sends and a poll, a quarter polls of 8 consumers; 64
-//! partitions; in the end two consumers read all.
+//! Half of the operations send one value each (8 producers, half of them idempotent, up to five sends in flight). A
+//! quarter are transactions of two sends and a poll, and a quarter are polls by 8 consumers. There are 64 partitions.
+//! At the end two consumers read everything.
 
 #![allow(clippy::print_stdout, clippy::disallowed_methods, reason = "a program that measures")]
 
@@ -35,7 +35,7 @@ fn main() -> Result<(), Misuse> {
     Ok(())
 }
 
-/// Logs, where each consumer is in them, and what time it is.
+/// The partition logs, each consumer's positions, and the current time.
 struct Logs {
     values: Vec<Vec<(Offset, Value)>>,
     positions: Vec<Vec<usize>>,
@@ -77,7 +77,7 @@ impl Logs {
         records
     }
 
-    /// A number below `end`, another each time.
+    /// A pseudo-random number below `end`.
     fn some(&mut self, end: usize) -> usize {
         self.next = self.next.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695);
         (self.next >> 33) as usize % end
@@ -107,7 +107,7 @@ fn build(operations: usize) -> Result<History, Misuse> {
         let partition = logs.some(PARTITIONS);
         match logs.some(12) {
             0..4 => {
-                // Five on the way at once, of one producer.
+                // One producer has five sends in flight.
                 let producer = logs.some(8);
                 let mut sent = Vec::new();
                 for _ in 0..5 {

@@ -1,10 +1,10 @@
-//! What can be wrong with a history, each with the evidence that a person needs to look further.
+//! The anomalies that a history can show, each with the evidence needed to investigate it.
 
 use crate::operation::{Key, OperationId, Process, Value};
 use headwater_types::Offset;
 use std::fmt;
 
-/// The kinds of anomalies; [`Kind::name`] is what the field calls it.
+/// The kinds of anomalies. [`Kind::name`] returns the conventional name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[allow(missing_docs, reason = "told by the anomalies")]
 pub enum Kind {
@@ -32,7 +32,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// All of them.
+    /// All kinds.
     pub const ALL: [Self; 21] = [
         Self::LostWrite,
         Self::Unseen,
@@ -91,53 +91,51 @@ impl fmt::Display for Kind {
     }
 }
 
-/// One step of a cycle of reads: `reader` got what `writer` sent.
+/// One edge of a read cycle: `reader` read a value that `writer` sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Step {
-    /// Who sent it.
+    /// The operation that sent the value.
     pub writer: OperationId,
-    /// Who read it.
+    /// The operation that read the value.
     pub reader: OperationId,
-    /// Where.
+    /// The partition.
     pub key: Key,
-    /// What.
+    /// The value.
     pub value: Value,
 }
 
-/// Something that a history shows and that must not be.
+/// A violation found in a history.
 ///
-/// A value *counts as there* if its operation is ok, or unknown and proven to have happened: one of
-/// its values was read (of a transaction: by a consumer that reads what was committed). The *log*
-/// of a key is made of the offsets that were told for such values, and of every read, whatever the
-/// end of its operation.
+/// A value *counts as committed* if its operation succeeded, or if the outcome is unknown but one of the operation's
+/// values was read (for a transaction, by a `read_committed` consumer). The *log* of a key consists of the acknowledged
+/// offsets of such values and of all reads, regardless of how the reading operation ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Anomaly {
-    /// The log was read past this value, which counts as there, and nobody has read it. Never
-    /// legal; not asked of weak sends, of what was deleted, and of what was damaged. It is taken
-    /// for granted that somebody reads each key from its beginning.
+    /// Consumers read past this committed value, but none of them read it. Never legal, but weak sends and deleted or
+    /// damaged records are exempt. The check assumes that some consumer reads each key from its beginning.
     LostWrite {
         /// The partition.
         key: Key,
-        /// What is gone.
+        /// The lost value.
         value: Value,
-        /// Where it was.
+        /// The value's offset.
         offset: Offset,
-        /// Who sent it.
+        /// The operation that sent the value.
         writer: OperationId,
         /// How far the log was read.
         read_to: Offset,
     },
-    /// The value counts as there, and the final phase has not shown it. Never legal; excuses as for
-    /// a lost write. What is a lost write is not told again.
+    /// The value counts as committed, but the final phase did not read it. Never legal, with the same exemptions as a
+    /// lost write. A lost write is not also reported as unseen.
     Unseen {
         /// The partition.
         key: Key,
-        /// What is gone.
+        /// The missing value.
         value: Value,
-        /// Where it was, if that was told or read.
+        /// The value's offset, if an acknowledgement or a read revealed it.
         offset: Option<Offset>,
-        /// Who sent it.
+        /// The operation that sent the value.
         writer: OperationId,
     },
     /// An offset holds two values. Never legal.
@@ -146,149 +144,149 @@ pub enum Anomaly {
         key: Key,
         /// The offset.
         offset: Offset,
-        /// What was told or read there.
+        /// The two values that were acknowledged or read at this offset.
         values: [Value; 2],
-        /// Who sent or read the one and the other.
+        /// The operation that sent or read each value.
         by: [OperationId; 2],
     },
-    /// A value stands at two offsets. Legal without idempotence.
+    /// A value appears at two offsets. Legal without idempotence.
     Duplicate {
         /// The partition.
         key: Key,
-        /// What is there twice.
+        /// The duplicated value.
         value: Value,
-        /// The first and the last place.
+        /// The value's first and last offset.
         offsets: [Offset; 2],
-        /// Who sent it.
+        /// The operation that sent the value.
         writer: OperationId,
     },
-    /// A value was acknowledged at one offset, which the log was read past, and has been read only
-    /// at another. Never legal.
+    /// A value was acknowledged at one offset. Consumers read past that offset, but found the value only at another.
+    /// Never legal.
     Misplaced {
         /// The partition.
         key: Key,
         /// The value.
         value: Value,
-        /// Where its producer was told it is.
+        /// The offset that was acknowledged to the producer.
         told: Offset,
-        /// Where it is.
+        /// The offset at which the value was read.
         found: Offset,
-        /// Who sent it.
+        /// The operation that sent the value.
         writer: OperationId,
     },
-    /// A value was read that nobody has sent to this key. Never legal.
+    /// A consumer read a value that was never sent to this key. Never legal.
     Invented {
         /// The partition.
         key: Key,
-        /// Where it stands.
+        /// The value's offset.
         offset: Offset,
-        /// What was read.
+        /// The value that was read.
         value: Value,
-        /// Who read it.
+        /// The operation that read the value.
         reader: OperationId,
     },
-    /// A value was sent twice: the history says nothing about it. A fault of whoever wrote it.
+    /// A value was sent twice, so the history proves nothing about it. This is a bug in the program that wrote the
+    /// history.
     SentTwice {
         /// The partition.
         key: Key,
         /// The value.
         value: Value,
-        /// Who sent it.
+        /// The two operations that sent the value.
         writers: [OperationId; 2],
     },
-    /// A value of a failed operation was read. Legal only where it is a transaction's and the
-    /// consumer does not mind what was not committed.
+    /// A value of a failed operation was read. Legal only if the operation is a transaction and the consumer is
+    /// `read_uncommitted`.
     AbortedRead {
         /// The partition.
         key: Key,
-        /// Where it stands.
+        /// The value's offset.
         offset: Offset,
         /// The value.
         value: Value,
-        /// Whose failed.
+        /// The failed operation that sent the value.
         writer: OperationId,
-        /// Who read it.
+        /// The operation that read the value.
         reader: OperationId,
     },
-    /// A transaction read what itself had sent. Legal only for a consumer that does not mind what
-    /// was not committed: Kafka shows it whatever is in the log.
+    /// A transaction read its own write. Legal only for a `read_uncommitted` consumer, because Kafka returns everything
+    /// in the log to it.
     PrecommittedRead {
         /// The partition.
         key: Key,
-        /// Where it stands.
+        /// The value's offset.
         offset: Offset,
         /// The value.
         value: Value,
         /// The operation.
         operation: OperationId,
     },
-    /// A consumer's next operation begins behind a value that it should have shown. Legal with
-    /// subscribe, which may have moved the partition meanwhile.
+    /// A consumer skipped a value between two of its operations. Legal with subscribe, because the group may have moved
+    /// the partition meanwhile.
     PollSkip(Jump),
-    /// A consumer's next operation begins at or before a place it has read already. Legal with
-    /// subscribe.
+    /// A consumer's next operation starts at or before an offset that it has already read. Legal with subscribe.
     NonmonotonicPoll(Jump),
-    /// Within one operation a read leaves out a value. Legal for keys that were rebalanced.
+    /// A read skips a value within one operation. Legal for keys that were rebalanced.
     InternalPollSkip(Jump),
     /// Within one operation a read goes back. Legal for keys that were rebalanced.
     InternalNonmonotonicPoll(Jump),
-    /// Reads of a contiguous key leave out an offset, whether or not anybody knows of a value
-    /// there. Legal with subscribe and for keys that were rebalanced.
+    /// Reads of a contiguous key skip an offset, whether or not a value is known at that offset. Legal with subscribe
+    /// and for keys that were rebalanced.
     Hole(Jump),
-    /// A later send of a process stands before an earlier one. Legal without idempotence, unless
-    /// the earlier was acknowledged before the later began: no repeat explains that.
+    /// A later send of a process precedes an earlier one in the log. Legal without idempotence, unless the earlier send
+    /// was acknowledged before the later one began, because no retry explains that.
     NonmonotonicSend {
         /// The partition.
         key: Key,
-        /// The earlier send and where it stands.
+        /// The earlier send and its offset.
         earlier: (OperationId, Value, Offset),
-        /// The later one.
+        /// The later send and its offset.
         later: (OperationId, Value, Offset),
     },
-    /// Within one operation a later send stands before an earlier one. Legal without idempotence.
+    /// Within one operation, a later send precedes an earlier one in the log. Legal without idempotence.
     InternalNonmonotonicSend {
         /// The partition.
         key: Key,
         /// The operation.
         operation: OperationId,
-        /// The earlier send and where it stands.
+        /// The earlier send and its offset.
         earlier: (Value, Offset),
-        /// The later one.
+        /// The later send and its offset.
         later: (Value, Offset),
     },
-    /// Each of these operations read what the one before has sent (a cycle of wr edges). Never
-    /// legal among consumers that read what was committed.
+    /// Each of these operations read a value that the previous one sent (a cycle of write-read edges). Never legal
+    /// among `read_committed` consumers.
     ReadCycle {
         /// The cycle; the last step leads back to the first writer.
         steps: Vec<Step>,
     },
     /// A group's committed offset passes a record still being processed. Never legal.
     CommittedTooFar {
-        /// Who committed.
+        /// The consumer that committed.
         process: Process,
         /// The partition.
         key: Key,
-        /// What was committed: the next to be read.
+        /// The committed offset, which is the next offset to read.
         committed: Offset,
         /// The first record still being processed.
         unfinished: Offset,
     },
 }
 
-/// A step from one read to the next that left out something, or went back.
+/// Two consecutive reads between which a consumer skipped records or went backwards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Jump {
-    /// Who read.
+    /// The consumer.
     pub process: Process,
     /// The partition.
     pub key: Key,
-    /// The read before: its operation and offset; none for the beginning of the log.
+    /// The operation and offset of the earlier read, or `None` for the beginning of the log.
     pub from: Option<(OperationId, Offset)>,
-    /// The read after it.
+    /// The operation and offset of the later read.
     pub to: (OperationId, Offset),
-    /// How many records (of a hole: offsets) were left out; 0 where it went back.
+    /// The number of skipped records, or of skipped offsets for a hole. It is 0 if the consumer went backwards.
     pub skipped: u64,
-    /// The first of them of which it is known.
+    /// The first skipped record that is known.
     pub first: Option<(Offset, Value)>,
 }
 

@@ -1,15 +1,15 @@
-//! The check itself: the order of each key first, then one look after the other at it.
+//! The checker's entry point: it reconstructs the order of each key, and then runs each check on it.
 
 use crate::history::History;
 use crate::log::Log;
 use crate::report::{Report, sorted};
 use crate::{graph, losses, polls, sends};
 
-/// How a history is judged. What is legal stands in the history: the flags of its operations, and
-/// what was declared of its keys.
+/// Options of the checker. The history itself defines which anomalies are legal, through the flags of its operations
+/// and the declarations about its keys.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// How many anomalies of each kind are told with their evidence; all are counted.
+    /// How many anomalies of each kind are reported with evidence. All of them are counted.
     pub evidence_max: u64,
 }
 
@@ -19,7 +19,7 @@ impl Default for Options {
     }
 }
 
-/// Judges a history. Takes time and memory in proportion to it, but for sorting.
+/// Checks a history. Time and memory are linear in its size, except for sorting.
 pub fn check(history: &History, options: &Options) -> Report {
     let mut report = Report {
         operations: history.operations.len() as u64,

@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-/// A graph whose nodes are numbered from 0, its edges sorted by where they begin.
+/// A graph with nodes numbered from 0 and edges sorted by source node.
 pub(crate) struct Graph {
-    /// Where each node's edges begin; one more than there are nodes.
+    /// The index in `targets` of each node's first edge, plus one entry for the end.
     begin: Vec<u32>,
     targets: Vec<u32>,
 }
@@ -83,12 +83,12 @@ impl Graph {
     }
 }
 
-/// A node that no component has yet.
+/// Marks a node that is not in a component yet.
 const OPEN: u32 = u32::MAX;
 
-/// Which nodes can reach each other.
+/// The strongly connected components of a graph.
 pub(crate) struct Components {
-    /// Of each node; nodes without edges have none.
+    /// The component of each node. Nodes without edges have none.
     pub of: Vec<u32>,
     pub sizes: Vec<u32>,
 }
@@ -117,7 +117,7 @@ fn set(numbers: &mut [u32], at: u32, to: u32) {
 
 struct Search<'g> {
     graph: &'g Graph,
-    /// When each node was met, from 1; 0 is not yet.
+    /// The order in which the nodes were visited, from 1. An unvisited node has 0.
     order: Vec<u32>,
     /// The earliest open node that each can reach.
     low: Vec<u32>,
@@ -136,7 +136,7 @@ impl Search<'_> {
 
     fn from(&mut self, start: u32) {
         self.meet(start);
-        // Nodes on the way, and the edge of each that comes next.
+        // The current search path: each node with the index of its next edge.
         let mut way: Vec<(u32, usize)> = vec![(start, 0)];
         while let Some((node, edge)) = way.last_mut() {
             let node = *node;
@@ -163,7 +163,7 @@ impl Search<'_> {
         }
     }
 
-    /// All open nodes down to this one are a component.
+    /// Pops the open nodes down to `node`, and makes them one component.
     fn close(&mut self, node: u32) {
         let component = self.found.sizes.len() as u32;
         let mut size = 0;

@@ -1,5 +1,5 @@
-//! Who depends on whom: ww edges between the operations of neighbouring values, wr edges from a
-//! value's operation to its readers'.
+//! The dependency graph of operations. Write-write (ww) edges connect the writers of adjacent values, and write-read
+//! (wr) edges lead from a value's writer to its readers.
 
 use crate::anomaly::{Anomaly, Kind, Step};
 use crate::cycles::Graph;
@@ -15,13 +15,13 @@ pub(crate) fn check(log: &Log<'_>, report: &mut Report) {
     if rows.iter().any(both) {
         read_cycles(log, report);
     }
-    // A cycle of writes needs an operation that stands at two places.
+    // A cycle with ww edges needs an operation that touches the log at two positions.
     if rows.iter().any(|row| row.sends.len() > 1 || both(row)) {
         legal_cycles(log, report);
     }
 }
 
-/// Each read that is another's value, by an operation that has sends: the others lead nowhere.
+/// The wr edges between different operations. Readers without sends are omitted, because they have no outgoing edges.
 fn reads<'l>(log: &'l Log<'_>) -> impl Iterator<Item = (Edge, &'l Row, &'l Row)> {
     let history = log.history;
     let readers = history.operations.iter().zip(0..).filter(|(row, _)| !row.sends.is_empty());
@@ -40,7 +40,7 @@ struct Edge {
     send: u32,
 }
 
-/// Cycles of wr edges alone, among those who read what was committed.
+/// Finds cycles of only wr edges among `read_committed` operations.
 fn read_cycles(log: &Log<'_>, report: &mut Report) {
     let strict =
         || reads(log).filter(|(_, from, to)| !from.reads.is_empty() && to.flags.read_committed);
@@ -74,7 +74,7 @@ fn read_cycles(log: &Log<'_>, report: &mut Report) {
     }
 }
 
-/// Cycles with ww edges: Kafka isolates no writes, so they are only counted.
+/// Counts cycles with ww edges. They are legal, because Kafka does not isolate writes.
 fn legal_cycles(log: &Log<'_>, report: &mut Report) {
     let nodes = log.history.operations.len();
     let mut edges = Vec::new();

@@ -1,4 +1,4 @@
-//! A history, held densely: rows in a few vectors, each operation a few ranges of them.
+//! The compact storage of a history: a few vectors of rows, into which each operation holds ranges.
 
 use crate::operation::{
     End, Flags, Key, Micro, Operation, OperationId, Outcome, Process, Record, Seen, Value,
@@ -7,7 +7,7 @@ use headwater_types::Offset;
 use std::fmt;
 use std::ops::Range;
 
-/// What clients did and were told, in the order in which it happened.
+/// The operations of clients and their results, in chronological order.
 ///
 /// At most `u32::MAX / 2` operations, sends and reads each.
 #[derive(Clone, Debug, Default)]
@@ -15,7 +15,7 @@ pub struct History {
     pub(crate) operations: Vec<Row>,
     pub(crate) sends: Vec<SendRow>,
     pub(crate) reads: Vec<ReadRow>,
-    /// The parts of the operations: [`SEND`], or how many records a poll brought.
+    /// The parts of the operations: [`SEND`], or the number of records that a poll returned.
     pub(crate) parts: Vec<u32>,
     pub(crate) rebalanced: Vec<Key>,
     pub(crate) events: Vec<Event>,
@@ -58,20 +58,20 @@ pub(crate) struct ReadRow {
     pub operation: OperationId,
 }
 
-/// One thing that happened; the order of them all is the history's.
+/// One event. The sequence of events defines the order of the history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Event {
     Invoke(OperationId),
     Complete(OperationId),
-    /// A place among the assignments.
+    /// An index into `assignments`.
     Assign(u32),
     Crash(Process),
-    /// A place among the commits.
+    /// An index into `commits`.
     Commit(u32),
     DeletedBelow(Key, Offset),
     Damaged(Key, Offset),
     Contiguous(Key),
-    /// Values that leave the same remainder by this number replace each other.
+    /// Values that are equal modulo this number share a record key, and so replace each other.
     Compacted(Key, u64),
     FinalPhase,
 }
@@ -93,23 +93,23 @@ pub(crate) struct Commit {
     pub unfinished: Offset,
 }
 
-/// Where a consumer goes on after an assignment.
+/// A consumer's start positions after an assignment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
-    /// Where it was in what it had before; anywhere in the rest.
+    /// It keeps its position in the partitions that it already had, and may start anywhere in the others.
     Kept,
-    /// At the beginning of each: the first read must show the log's front.
+    /// It starts at the beginning of each partition, so its first read must return the log's first record.
     Beginning,
 }
 
-/// What a history cannot take.
+/// An invalid attempt to complete an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Misuse {
     /// No operation has this number.
     Unknown(OperationId),
-    /// An operation ends once.
+    /// The operation was already completed.
     EndedBefore(OperationId),
-    /// What was seen does not fit the parts: more than there are, or of another kind.
+    /// The results do not match the operation's parts: there are too many, or one has the wrong kind.
     AnotherShape(OperationId),
 }
 
@@ -125,7 +125,7 @@ impl fmt::Display for Misuse {
 
 impl std::error::Error for Misuse {}
 
-/// A length as rows count it.
+/// Converts a length to the `u32` that rows use, saturating on overflow.
 pub(crate) fn short(length: usize) -> u32 {
     u32::try_from(length).unwrap_or(u32::MAX)
 }
@@ -136,7 +136,7 @@ pub(crate) fn slice<'a, T>(rows: &'a [T], range: &Range<u32>) -> &'a [T] {
 }
 
 impl History {
-    /// An empty one.
+    /// An empty history.
     pub fn new() -> Self {
         Self::default()
     }
@@ -176,8 +176,7 @@ impl History {
     ///
     /// # Errors
     ///
-    /// The operation is unknown or has ended, or the result does not fit it; the history is as
-    /// it was.
+    /// The operation is unknown or already completed, or the result does not match it. The history stays unchanged.
     pub fn complete(&mut self, id: OperationId, time: u64, outcome: Outcome) -> Result<(), Misuse> {
         let row = self.operations.get_mut(id.0 as usize).ok_or(Misuse::Unknown(id))?;
         if row.completed {
@@ -222,7 +221,7 @@ impl History {
         Ok(())
     }
 
-    /// A consumer replaces what it reads by these keys, or seeks.
+    /// Records that a consumer replaces its assignment with these keys, or seeks.
     pub fn assign(&mut self, process: Process, keys: impl IntoIterator<Item = Key>, start: Start) {
         let mut keys: Vec<Key> = keys.into_iter().collect();
         keys.sort_unstable();
@@ -231,8 +230,8 @@ impl History {
         self.assignments.push(Assignment { process, start, keys });
     }
 
-    /// A client is lost with all it knew: its next reads may begin anywhere, and its next sends are
-    /// another producer's.
+    /// Records that a client crashed and lost its state. Its next reads may begin anywhere, and its next sends count as
+    /// a new producer's.
     pub fn crash(&mut self, process: Process) {
         self.events.push(Event::Crash(process));
     }
@@ -249,9 +248,9 @@ impl History {
         self.events.push(Event::DeletedBelow(key, offset));
     }
 
-    /// The only copy of what stands at or above this offset was destroyed just now. What was sent
-    /// before and is not read is no loss, and that its offset was told binds nobody; what is read
-    /// must be right all the same.
+    /// Declares that the only copy of the records at or above this offset was just destroyed. Earlier sends there may
+    /// go unread without counting as lost, and their acknowledged offsets may be reused. Records that are read must
+    /// still be correct.
     pub fn damaged(&mut self, key: Key, offset: Offset) {
         self.events.push(Event::Damaged(key, offset));
     }
@@ -262,14 +261,14 @@ impl History {
         self.events.push(Event::Contiguous(key));
     }
 
-    /// This key is a compacted partition: of the values that leave the same remainder when divided by
-    /// `record_keys` (at least 1) all but the last may be gone, at any time.
+    /// Declares this key a compacted partition. Among values that are equal modulo `record_keys` (at least 1), all but
+    /// the last may disappear at any time.
     pub fn compacted(&mut self, key: Key, record_keys: u64) {
         self.events.push(Event::Compacted(key, record_keys.max(1)));
     }
 
-    /// Faults are over, and everything that is there is read once more from its beginning by polls
-    /// that begin from now on. Only a history that has this is asked for unseen values.
+    /// Starts the final phase: faults are over, and the polls that begin from now on read every key again from its
+    /// beginning. Only a history with a final phase is checked for unseen values.
     pub fn final_phase(&mut self) {
         self.events.push(Event::FinalPhase);
     }
@@ -279,7 +278,7 @@ impl History {
         self.operations.len()
     }
 
-    /// Whether none was.
+    /// Whether the history has no operations.
     pub fn is_empty(&self) -> bool {
         self.operations.is_empty()
     }

@@ -1,13 +1,12 @@
-//! Judges client histories: what producers were told and consumers read, against what a log may do.
+//! Checks client histories: it compares producers' acknowledgements and consumers' reads with the guarantees of a log.
 //!
-//! A simulated or real client writes down each operation when it starts and when it learns how it
-//! ended ([`History`]); [`check`] then says which anomalies the history shows and which of them
-//! must not be ([`Report`]). The rules are those of the checker that Jepsen made for Kafka; what
-//! each means, and when it is legal, stands with [`Anomaly`]. Nothing here does I/O, asks for the
-//! time or depends on chance: the same history has the same report, always.
+//! A simulated or real client records the start and the outcome of each operation in a [`History`]. [`check`] then
+//! returns a [`Report`] of the anomalies found, and says which are illegal. The rules are those of Jepsen's Kafka
+//! checker. [`Anomaly`] explains each one, and when it is legal. The crate uses no I/O, clock or randomness, so the
+//! same history always gives the same report.
 //!
-//! Start reading at [`check`]; the order of each key that all else is judged by is built in
-//! `log.rs`. Share groups have a checker of their own, in `share/mod.rs`.
+//! Start reading at [`check`]. `log.rs` reconstructs the order of each key, on which all checks rely. Share groups have
+//! their own checker in `share/mod.rs`.
 //!
 //! ```
 //! use headwater_history::{History, Kind, Operation, Options, Outcome, Key, Process, Record, Value, check};

@@ -1,8 +1,8 @@
-//! The order of each key, from what was told and read: what all else is judged by.
+//! Reconstructs the order of each key from acknowledgements and reads. All checks rely on this order.
 //!
-//! Offsets come from ok sends, from unknown ones that are proven to have happened, and from every
-//! poll. Offsets may have gaps (markers take some), so distances are counted in *ranks*: the
-//! offsets that are known, of all keys one behind the other, counted from 0.
+//! Offsets come from successful sends, from sends with an unknown outcome that are proven to have happened, and from
+//! every poll. Transaction markers leave gaps between offsets, so distances are counted in *ranks*. A rank is a
+//! zero-based index into all known offsets, sorted by key and offset.
 
 use crate::history::{Event, History, Row, slice};
 use crate::operation::{End, Key, OperationId, Value};
@@ -11,47 +11,48 @@ use headwater_types::Offset;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-/// No send, read or rank.
+/// The index that stands for no send, read or rank.
 pub(crate) const NONE: u32 = u32::MAX;
 
-/// Set in the source of what a producer was told; the rest is the place of the send.
+/// This bit is set in an item's `source` if the item comes from an acknowledgement. The other bits are then the index
+/// of the send.
 const TOLD: u32 = 1 << 31;
 
-/// The history with all that was found out about the order of its values.
+/// A history with the reconstructed order of its values.
 pub(crate) struct Log<'h> {
     pub history: &'h History,
-    /// Keys in order; those of which no offset is known are left out.
+    /// The keys, sorted. Keys without a known offset are omitted.
     pub keys: Vec<KeyLog>,
-    /// By key, offset and value.
+    /// Sorted by key, offset and value.
     pub entries: Vec<Entry>,
     pub ranks: Vec<Rank>,
-    /// How many ranks before this one must be shown to every consumer.
+    /// For each rank, the number of lower ranks that every consumer must see.
     due_to_all: Vec<u32>,
-    /// The same, for one that reads what was committed.
+    /// Like `due_to_all`, but for a `read_committed` consumer.
     due_committed: Vec<u32>,
     /// One for each send.
     pub sends: Vec<SendFacts>,
     /// One for each read.
     pub reads: Vec<Place>,
-    /// Whether an operation counts as there; one for each.
+    /// For each operation, whether it counts as committed.
     pub committed: Vec<bool>,
     pub declared: BTreeMap<Key, Declared>,
-    /// Where the last value of each record key of a compacted key stands.
+    /// The offset of the last value of each record key in a compacted partition.
     last_of: BTreeMap<(Key, u64), Offset>,
     /// The first operation of the final phase.
     pub final_from: Option<OperationId>,
-    /// Values that were sent twice, with the sends.
+    /// Pairs of indexes of sends that sent the same value.
     pub twice: Vec<(u32, u32)>,
 }
 
-/// What may be gone of a key, and what holds for it.
+/// The history's declarations about a key: which records may be missing, and whether its offsets are contiguous.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Declared {
     pub deleted_below: Option<Offset>,
-    /// From where, and the first operation behind it.
+    /// The first damaged offset, and the first operation invoked after the damage.
     pub damage: Vec<(Offset, OperationId)>,
     pub contiguous: bool,
-    /// Into how many record keys its values fall, if it is compacted.
+    /// The number of record keys, if the partition is compacted.
     pub compacted: Option<u64>,
 }
 
@@ -68,11 +69,11 @@ pub(crate) struct KeyLog {
 pub(crate) struct Entry {
     pub value: Value,
     pub offset: Offset,
-    /// Who sent it: a place among the sends.
+    /// The index of the value's send.
     pub send: u32,
-    /// The first that read it here.
+    /// The first operation that read the value at this offset.
     pub reader: Option<OperationId>,
-    /// The first that read it here and reads only what was committed.
+    /// The first `read_committed` operation that read the value at this offset.
     pub strict_reader: Option<OperationId>,
     pub rank: u32,
 }
@@ -84,22 +85,22 @@ pub(crate) struct Rank {
     pub first_entry: u32,
 }
 
-/// Where a read stands.
+/// The position of a read in the log.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Place {
     pub entry: u32,
     pub rank: u32,
 }
 
-/// What became of a send.
+/// The positions of a sent value in the log, and whether it was read.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct SendFacts {
-    /// Its first and last place in the log.
+    /// The value's first and last rank in the log.
     pub first_rank: u32,
     pub last_rank: u32,
-    /// The rank of the offset that was told, if the log has the value there.
+    /// The rank of the acknowledged offset, if the log has the value there.
     pub told_rank: u32,
-    /// At how many offsets it stands.
+    /// The number of offsets that hold the value.
     pub places: u32,
     pub read: bool,
     pub read_where_told: bool,
@@ -118,13 +119,13 @@ impl SendFacts {
     };
 }
 
-/// A value that was told or read at an offset.
+/// A value that was acknowledged or read at an offset.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Item {
     key: Key,
     offset: Offset,
     value: Value,
-    /// The place of a read, or of a send with [`TOLD`].
+    /// The index of a read, or the index of a send with the [`TOLD`] bit set.
     source: u32,
 }
 
@@ -134,7 +135,7 @@ impl Item {
     }
 }
 
-/// Items that agree.
+/// Items with the same key, offset and value.
 struct Group {
     items: Range<usize>,
     send: u32,
@@ -169,7 +170,7 @@ impl<'h> Log<'h> {
         log
     }
 
-    /// Finds whose each value is, and which operations are proven to have happened.
+    /// Finds the send of each value, and the operations that are proven to have happened.
     fn resolve(&mut self, items: &[Item]) -> Vec<Group> {
         let history = self.history;
         let mut by_value: Vec<(Key, Value, u32)> = history
@@ -243,7 +244,7 @@ impl<'h> Log<'h> {
         groups
     }
 
-    /// Lays out what counts.
+    /// Builds the entries and ranks from the values that were read, or whose acknowledged offset is binding.
     fn arrange(&mut self, items: &[Item], groups: &[Group]) {
         for group in groups {
             let chunk = items.get(group.items.clone()).unwrap_or_default();
@@ -280,7 +281,7 @@ impl<'h> Log<'h> {
         }
     }
 
-    /// The rank of an item's offset; a new one unless the entry before stands there too.
+    /// Returns the rank of an item's offset. Adds a new rank unless the previous entry has the same offset.
     fn rank_for(&mut self, item: &Item, entry: u32) -> u32 {
         let rank = self.ranks.len() as u32;
         match self.keys.last_mut() {
@@ -301,7 +302,7 @@ impl<'h> Log<'h> {
         rank
     }
 
-    /// Whether an offset that was told, and that nobody has read the value at, is the value's.
+    /// Whether the value must be at its acknowledged offset, although no consumer has read it there.
     fn binds(&self, item: &Item, send: u32) -> bool {
         let (Some(row), Some(facts)) =
             (self.history.sends.get(send as usize), self.sends.get(send as usize))
@@ -312,7 +313,8 @@ impl<'h> Log<'h> {
         if !self.committed.get(at(id)).copied().unwrap_or(false) {
             return false;
         }
-        // It may be lost, and its offset another's: only a repeat that keeps its offset binds.
+        // If the value may be lost, its offset may be reused. The offset is then binding only if the value was read and
+        // the producer is idempotent, because its retries keep their offset.
         let may_be_lost = row.weak || self.is_damaged(item.key, Some(item.offset), id);
         !may_be_lost || (facts.read && operation.flags.idempotent)
     }
@@ -322,7 +324,7 @@ impl<'h> Log<'h> {
         for (key, declared) in &self.declared {
             let log = self.index_of(*key).and_then(|index| self.keys.get(index as usize));
             let (Some(record_keys), Some(log)) = (declared.compacted, log) else { continue };
-            // In the order of their offsets.
+            // The entries are in offset order, so the last value wins.
             for entry in slice(&self.entries, &log.entries) {
                 last_of.insert((*key, entry.value.0 % record_keys), entry.offset);
             }
@@ -357,15 +359,15 @@ impl<'h> Log<'h> {
         }
     }
 
-    /// How many of these ranks a consumer must be shown.
+    /// The number of these ranks that a consumer must see.
     pub(crate) fn due(&self, ranks: Range<u32>, read_committed: bool) -> u32 {
         let counts = if read_committed { &self.due_committed } else { &self.due_to_all };
         let count = |rank: u32| counts.get(rank as usize).copied().unwrap_or(0);
         count(ranks.end).saturating_sub(count(ranks.start))
     }
 
-    /// Whether what this operation sent may be gone, deleted, replaced or damaged; of an unknown
-    /// offset: whether anything of the key may.
+    /// Whether this operation's value may have been deleted, compacted away or damaged. If the offset is unknown, the
+    /// value is assumed to be at any offset of the key.
     pub(crate) fn may_be_gone(
         &self,
         key: Key,
@@ -383,7 +385,7 @@ impl<'h> Log<'h> {
             || self.is_damaged(key, offset, id)
     }
 
-    /// Whether damage may have taken what this operation sent there.
+    /// Whether damage may have destroyed the value that this operation wrote at this offset.
     pub(crate) fn is_damaged(&self, key: Key, offset: Option<Offset>, id: OperationId) -> bool {
         let damage = self.declared.get(&key).map(|declared| declared.damage.as_slice());
         damage
@@ -396,7 +398,7 @@ impl<'h> Log<'h> {
         self.ranks.get(rank as usize).map(|rank| rank.offset)
     }
 
-    /// The place of a key among [`Self::keys`].
+    /// The index of a key in [`Self::keys`].
     pub(crate) fn index_of(&self, key: Key) -> Option<u32> {
         self.keys.binary_search_by_key(&key, |one| one.key).ok().map(|index| index as u32)
     }

@@ -1,4 +1,4 @@
-//! What is in the log and should not be, and what should be and is not.
+//! Finds values that are missing from the log, and values that should not be in it.
 
 use crate::anomaly::{Anomaly, Kind};
 use crate::history::{History, slice};
@@ -6,7 +6,7 @@ use crate::log::{Entry, KeyLog, Log, NONE, writer};
 use crate::operation::{End, OperationId};
 use crate::report::Report;
 
-/// Judges every send and every value at every offset.
+/// Checks every send and every value at every offset.
 pub(crate) fn check(log: &Log<'_>, report: &mut Report) {
     sent_twice(log, report);
     for key in &log.keys {
@@ -52,7 +52,7 @@ fn inconsistent(log: &Log<'_>, key: &KeyLog, one: &Entry, other: &Entry, report:
     });
 }
 
-/// Values that nobody sent, and those of operations that failed.
+/// Reports a read value that was never sent, or whose operation failed.
 fn wrongly_read(log: &Log<'_>, key: &KeyLog, entry: &Entry, report: &mut Report) {
     let Some(reader) = entry.reader else { return };
     let (key, offset, value) = (key.key, entry.offset, entry.value);
@@ -79,7 +79,7 @@ fn sends(log: &Log<'_>, report: &mut Report) {
             report.unknown_visible += 1;
         }
         let bounds = log.index_of(key).and_then(|index| read_to.get(index as usize).copied());
-        // Where nobody has read yet, a copy that was told may still be found.
+        // Until consumers have reached the acknowledged offset, they may still find a copy there.
         let past = log.final_from.is_some()
             || bounds.is_some_and(|bounds| bounds.last != NONE && facts.told_rank <= bounds.last);
         let misplaced = past
@@ -90,7 +90,7 @@ fn sends(log: &Log<'_>, report: &mut Report) {
             && !log.may_be_gone(key, value, send.offset, writer);
         if misplaced {
             report.met_illegally(Kind::Misplaced, || {
-                // It stands at the told offset and elsewhere: the other end is elsewhere.
+                // The value is at the acknowledged offset and at another one. Report the other one.
                 let elsewhere = match facts.told_rank == facts.first_rank {
                     true => facts.last_rank,
                     false => facts.first_rank,
@@ -144,8 +144,8 @@ fn sends(log: &Log<'_>, report: &mut Report) {
 /// How far a key was read.
 #[derive(Clone, Copy)]
 struct Bounds {
-    /// The highest of the first ranks of all values that were read: of a value that stands twice
-    /// only the first place says that the log was read so far.
+    /// The highest first rank among all values that were read. For a duplicated value, only its first position proves
+    /// how far the log was read.
     proven: u32,
     /// The highest rank that was read.
     last: u32,
@@ -167,7 +167,7 @@ fn read_to(log: &Log<'_>) -> Vec<Bounds> {
     log.keys.iter().map(of_key).collect()
 }
 
-/// Transactions that read what they sent.
+/// Reports transactions that read their own writes.
 fn own_reads(log: &Log<'_>, report: &mut Report) {
     let history: &History = log.history;
     for (row, id) in history.operations.iter().zip(0..) {

@@ -1,4 +1,4 @@
-//! The words of a history: operations, what they are made of, and how they end.
+//! The basic types of a history: operations, their parts and their outcomes.
 
 use headwater_types::Offset;
 use std::fmt;
@@ -8,12 +8,11 @@ use std::fmt;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Key(pub u32);
 
-/// What a record holds. Each value is sent to a key at most once by whoever names it, so that a
-/// read tells whose record it is.
+/// A record's content. The caller must send each value to a key at most once, so that a read identifies its send.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Value(pub u64);
 
-/// One client: what it does, it does in order.
+/// One client. Its operations are ordered.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Process(pub u32);
 
@@ -26,22 +25,22 @@ pub struct OperationId(pub u32);
 pub struct Record {
     /// The partition.
     pub key: Key,
-    /// Its place there.
+    /// The record's offset.
     pub offset: Offset,
-    /// What it holds.
+    /// The record's value.
     pub value: Value,
 }
 
-/// What an operation promises, and of what kind it is.
+/// The kind of an operation, and its guarantees.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Flags {
-    /// Its producer is idempotent: no second copies, and the order of its sends is kept.
+    /// The producer is idempotent, so its sends are neither duplicated nor reordered.
     pub idempotent: bool,
     /// Its consumer was given its partitions by a group, which may move them at any time.
     pub subscribed: bool,
     /// Its consumer reads only what was committed.
     pub read_committed: bool,
-    /// Its sends become visible by a commit, or never.
+    /// The operation's sends become visible only if it commits.
     pub transactional: bool,
 }
 
@@ -50,36 +49,36 @@ pub struct Flags {
 pub enum Micro {
     /// Appends a value.
     Send {
-        /// Where to.
+        /// The partition.
         key: Key,
-        /// What.
+        /// The value.
         value: Value,
-        /// It may be answered and lost all the same (`acks=0`, or `acks=1` before a sync): its loss
-        /// is none, but everything else holds.
+        /// The send may be lost even after it has succeeded (`acks=0`, or `acks=1` before a sync). Its loss is not an
+        /// anomaly, but all other checks apply.
         weak: bool,
     },
-    /// Asks for the next records of whatever is assigned.
+    /// Polls the next records of the assigned partitions.
     Poll,
 }
 
-/// What a client sets out to do.
+/// An operation that a client invokes.
 ///
-/// Several sends in one operation stand or fall together: they are a transaction, or one batch.
+/// The sends of one operation succeed or fail together, because they are a transaction or one batch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Operation {
     /// Its parts, in order.
     pub micros: Vec<Micro>,
-    /// What is promised.
+    /// The operation's guarantees.
     pub flags: Flags,
 }
 
 impl Operation {
-    /// One send, by a producer that may repeat it.
+    /// One send by a non-idempotent producer, which may duplicate it.
     pub fn send(key: Key, value: Value) -> Self {
         Self { micros: vec![Micro::Send { key, value, weak: false }], flags: Flags::default() }
     }
 
-    /// One send that may be lost even if it is answered.
+    /// One send that may be lost even if it is acknowledged.
     pub fn weak_send(key: Key, value: Value) -> Self {
         Self { micros: vec![Micro::Send { key, value, weak: true }], flags: Flags::default() }
     }
@@ -90,12 +89,12 @@ impl Operation {
         Self { micros: micros.collect(), flags: Flags::default() }
     }
 
-    /// One poll, of everything that is in the log.
+    /// One `read_uncommitted` poll.
     pub fn poll() -> Self {
         Self { micros: vec![Micro::Poll], flags: Flags::default() }
     }
 
-    /// A transaction; its sends are idempotent and its polls read what was committed.
+    /// A transaction. Its sends are idempotent and its polls are `read_committed`.
     pub fn transaction(micros: Vec<Micro>) -> Self {
         let flags = Flags {
             idempotent: true,
@@ -106,21 +105,21 @@ impl Operation {
         Self { micros, flags }
     }
 
-    /// The same, by an idempotent producer.
+    /// Marks the producer as idempotent.
     #[must_use]
     pub fn idempotent(mut self) -> Self {
         self.flags.idempotent = true;
         self
     }
 
-    /// The same, by a consumer whose group assigns.
+    /// Marks the consumer as getting its partitions from a group.
     #[must_use]
     pub fn subscribed(mut self) -> Self {
         self.flags.subscribed = true;
         self
     }
 
-    /// The same, by a consumer that reads what was committed.
+    /// Marks the consumer as `read_committed`.
     #[must_use]
     pub fn read_committed(mut self) -> Self {
         self.flags.read_committed = true;
@@ -131,33 +130,33 @@ impl Operation {
 /// How an operation ended, as far as its client knows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum End {
-    /// It did what it set out to do.
+    /// The operation succeeded.
     Ok,
-    /// It surely had no effect: its sends will never be visible.
+    /// The operation definitely failed, so its sends will never be visible.
     Fail,
-    /// Nobody knows. Also the end of what never ended.
+    /// The outcome is unknown. This includes operations that never completed.
     #[default]
     Info,
 }
 
-/// What one part of an operation brought.
+/// The result of one part of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Seen {
-    /// Of a send: the offset, where it was told.
+    /// The offset of a send, if the broker returned one.
     Sent(Option<Offset>),
-    /// Of a poll: the records in the order in which they came.
+    /// The records of a poll, in the order received.
     Polled(Vec<Record>),
 }
 
-/// The end of an operation.
+/// The outcome of an operation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
     /// How it ended.
     pub end: End,
-    /// One for each of its parts, in order; what is missing at the end is unknown. A poll's records
-    /// count whatever the end: no poll may show unsafe data.
+    /// One result for each part, in order. Missing trailing results are unknown. A poll's records count regardless of
+    /// the outcome, because no poll may return unsafe data.
     pub seen: Vec<Seen>,
-    /// Partitions that a group took or gave while it went on.
+    /// The partitions that the group revoked or assigned during the operation.
     pub rebalanced: Vec<Key>,
 }
 
@@ -167,22 +166,22 @@ impl Outcome {
         Self::ok(vec![Seen::Sent(Some(offset))])
     }
 
-    /// A single poll brought this.
+    /// A single poll returned these records.
     pub fn polled(records: Vec<Record>) -> Self {
         Self::ok(vec![Seen::Polled(records)])
     }
 
-    /// All succeeded.
+    /// All parts succeeded.
     pub fn ok(seen: Vec<Seen>) -> Self {
         Self { end: End::Ok, seen, rebalanced: Vec::new() }
     }
 
-    /// It surely did not happen.
+    /// The operation definitely had no effect.
     pub fn fail() -> Self {
         Self { end: End::Fail, ..Self::default() }
     }
 
-    /// Nobody knows.
+    /// The outcome is unknown.
     pub fn info() -> Self {
         Self::default()
     }

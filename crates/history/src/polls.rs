@@ -1,5 +1,4 @@
-//! The order in which each consumer read: what it left out, where it went back, how far behind it
-//! was.
+//! Checks the order of each consumer's reads for skips and rewinds, and measures its lag.
 
 use crate::anomaly::{Anomaly, Jump, Kind};
 use crate::history::{Assignment, Commit, Event, Row, Start, slice};
@@ -43,25 +42,25 @@ pub(crate) fn check(log: &Log<'_>, report: &mut Report) {
 struct Polls<'h, 'l, 'r> {
     log: &'l Log<'h>,
     report: &'r mut Report,
-    /// Of each rank: since when somebody knew that the log holds it or a later one.
+    /// For each rank, the earliest time at which a client knew that the log holds this rank or a later one.
     known_since: Vec<u64>,
     consumers: BTreeMap<Process, Consumer>,
 }
 
 #[derive(Default)]
 struct Consumer {
-    /// By the key's place among the log's keys.
+    /// Keyed by the partition's index in the log's `keys`.
     positions: BTreeMap<u32, Position>,
-    /// When it last asked, successfully.
+    /// The start time of the last successful poll.
     asked: Option<u64>,
 }
 
-/// Where a consumer is in a key.
+/// A consumer's position in one partition.
 #[derive(Clone, Copy)]
 struct Position {
-    /// Behind the last read of an operation that succeeded.
+    /// The position after the last read of a successful operation.
     settled: Option<Read>,
-    /// Behind the last read of the operation that is looked at.
+    /// The position after the last read of the current operation.
     inside: Option<Read>,
     subscribed: bool,
 }
@@ -98,14 +97,14 @@ impl Polls<'_, '_, '_> {
                 }
             }
         }
-        // Whether its position moved is unknown.
+        // The outcome is unknown, so the consumer's positions may or may not have moved.
         if row.end == End::Info {
             consumer.positions.clear();
         }
         self.consumers.insert(row.process, consumer);
     }
 
-    /// Goes through the reads of one operation, and says which keys they are of.
+    /// Checks the reads of one operation, and returns the indexes of their keys.
     fn reads(&mut self, consumer: &mut Consumer, row: &Row, id: OperationId) -> Vec<u32> {
         let history = self.log.history;
         let rebalanced = slice(&history.rebalanced, &row.rebalanced);
@@ -152,7 +151,7 @@ impl Polls<'_, '_, '_> {
         touched
     }
 
-    /// Judges one step from a read to the next.
+    /// Checks the step from one read to the next.
     fn jump(&mut self, step: &Jumped<'_>, legal: bool, within: Within) {
         let log = self.log;
         let jump = |skipped: u64, first: Option<(Offset, crate::Value)>| Jump {
@@ -222,7 +221,7 @@ impl Polls<'_, '_, '_> {
         self.consumers.insert(process, Consumer { positions, asked: None });
     }
 
-    /// Notes how far behind a consumer was at last, and what it had.
+    /// Removes a consumer, records its final lag, and returns its positions.
     fn forget(&mut self, process: Process) -> BTreeMap<u32, Position> {
         let consumer = self.consumers.remove(&process).unwrap_or_default();
         for (key, position) in &consumer.positions {
@@ -233,13 +232,14 @@ impl Polls<'_, '_, '_> {
         consumer.positions
     }
 
-    /// At `asked` the consumer had read so far: since when was there more?
+    /// Records a consumer's lag: for how long the record after `read` had been known when the consumer polled at time
+    /// `asked`.
     fn lag(&mut self, process: Process, key: u32, read: Option<Read>, asked: Option<u64>) {
         let (Some(log), Some(read), Some(asked)) = (self.log.keys.get(key as usize), read, asked)
         else {
             return;
         };
-        // What was deleted nobody waits for.
+        // Deleted records do not count towards the lag.
         let deleted = self.log.declared.get(&log.key).and_then(|declared| declared.deleted_below);
         let mut next = read.next;
         if let Some(below) = deleted
@@ -284,7 +284,8 @@ enum Within {
     Process,
 }
 
-/// When it was first known of each rank that the log goes so far: an ok send or a poll ended.
+/// For each rank, the earliest time at which a successful send or a completed poll showed that the log reaches this
+/// far.
 fn known_since(log: &Log<'_>) -> Vec<u64> {
     let mut since = vec![u64::MAX; log.ranks.len()];
     let mut note = |rank: u32, operation: OperationId| {

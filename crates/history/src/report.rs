@@ -1,75 +1,75 @@
-//! What a check found.
+//! The result of a check.
 
 use crate::anomaly::{Anomaly, Kind};
 use crate::operation::{Key, OperationId, Process};
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// How often an anomaly was met.
+/// How often an anomaly occurred.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Where it must not be.
+    /// The number of illegal occurrences.
     pub illegal: u64,
-    /// Where it may be.
+    /// The number of legal occurrences.
     pub legal: u64,
 }
 
-/// How far behind a consumer was: when it asked, it had not got a record that somebody knew of
-/// for so long.
+/// A consumer's lag in time: at one of its polls, how long some client had known of a record that the consumer had not
+/// received.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lag {
-    /// At least so long, in the history's unit of time.
+    /// A lower bound of the lag, in the history's time unit.
     pub time: u64,
     /// The consumer.
     pub process: Process,
     /// The partition.
     pub key: Key,
-    /// When it asked, in the same unit.
+    /// The time of the poll, in the same unit.
     pub at: u64,
 }
 
 /// The verdict on a history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
-    /// What must not be, the first of each kind up to [`crate::Options::evidence_max`].
+    /// The illegal anomalies: at most the first [`crate::Options::evidence_max`] of each kind.
     pub anomalies: Vec<Anomaly>,
-    /// All that was met, by kind.
+    /// The counts of all anomalies, by kind.
     pub counts: BTreeMap<Kind, Counts>,
     /// The worst lag of any consumer.
     pub worst_lag: Option<Lag>,
-    /// Operations that were looked at.
+    /// The number of operations checked.
     pub operations: u64,
     /// Values sent.
     pub sends: u64,
-    /// Records read, every reading counted.
+    /// The number of records read, including repeated reads.
     pub reads: u64,
-    /// Values of unknown operations that were read.
+    /// The number of values that were read although their operation's outcome is unknown.
     pub unknown_visible: u64,
-    /// Second and further copies by producers without idempotence.
+    /// The number of duplicates written by non-idempotent producers.
     pub copies: u64,
-    /// Values that count as there, are not, and may be gone: deleted, damaged or weak.
+    /// The number of committed values that are missing but exempt, because they were deleted, damaged or weak sends.
     pub excused: u64,
-    /// How much evidence is kept of each kind.
+    /// How many anomalies of each kind are kept with evidence.
     pub(crate) evidence_max: u64,
 }
 
 impl Report {
-    /// Whether nothing is wrong.
+    /// Whether the history has no illegal anomaly.
     pub fn is_valid(&self) -> bool {
         self.counts.values().all(|counts| counts.illegal == 0)
     }
 
-    /// How often this was met where it must not be.
+    /// The number of illegal anomalies of this kind.
     pub fn illegal(&self, kind: Kind) -> u64 {
         self.counts.get(&kind).map_or(0, |counts| counts.illegal)
     }
 
-    /// How often this was met where it may be.
+    /// The number of legal anomalies of this kind.
     pub fn legal(&self, kind: Kind) -> u64 {
         self.counts.get(&kind).map_or(0, |counts| counts.legal)
     }
 
-    /// Counts what must not be, and asks for the evidence if there is room.
+    /// Counts an illegal anomaly, and stores its evidence unless `evidence_max` is exceeded.
     pub(crate) fn met_illegally(&mut self, kind: Kind, evidence: impl FnOnce() -> Anomaly) {
         let counts = self.counts.entry(kind).or_default();
         counts.illegal += 1;
@@ -78,7 +78,7 @@ impl Report {
         }
     }
 
-    /// Counts it as legal or not.
+    /// Counts an anomaly as legal or illegal.
     pub(crate) fn met(&mut self, kind: Kind, legal: bool, evidence: impl FnOnce() -> Anomaly) {
         if legal {
             self.met_legally(kind);
@@ -127,7 +127,7 @@ impl fmt::Display for Report {
     }
 }
 
-/// Orders the evidence, so that what matters most stands first.
+/// Sorts the anomalies so that the most important come first.
 pub(crate) fn sorted(mut report: Report) -> Report {
     report.anomalies.sort_by_key(Anomaly::kind);
     report

@@ -1,4 +1,4 @@
-//! The order in which each producer sent, against the order in which its values stand.
+//! Compares each producer's send order with the order of its values in the log.
 
 use crate::anomaly::{Anomaly, Kind};
 use crate::history::{Event, Row, SendRow, slice};
@@ -39,13 +39,13 @@ pub(crate) fn check(log: &Log<'_>, report: &mut Report) {
     }
 }
 
-/// A send that has a place.
+/// A send whose value has a position in the log.
 #[derive(Clone, Copy)]
 struct Standing {
     send: SendRow,
-    /// The first place of its value.
+    /// The rank of the value's first occurrence.
     first: u32,
-    /// Where its producer was told it is; else the first.
+    /// The rank of the acknowledged offset, or `first` if there is none.
     told: u32,
     was_told: bool,
 }
@@ -94,7 +94,7 @@ fn compare(
     if later.first > earlier.told {
         return;
     }
-    // Damage took the place of the one, and gave it to the other.
+    // Damage destroyed the earlier value, and the later send reused the lost offsets.
     if log.is_damaged(key, log.offset_of(earlier.told), earlier.send.operation) {
         return;
     }
@@ -110,7 +110,8 @@ fn compare(
     });
 }
 
-/// Compares the sends of one operation; gives the first of each key to `firsts`, and the last.
+/// Checks the order of the sends within one operation. Adds each key's first send to `firsts`, and returns each key's
+/// last send.
 fn inside(
     log: &Log<'_>,
     row: &Row,

@@ -1,5 +1,4 @@
-//! A history as text, one line an event, so that real processes can write one and a failing
-//! simulation can leave one.
+//! The text format of a history, with one event per line. Real processes write it, and a failing simulation saves it.
 //!
 //! ```text
 //! # a comment
@@ -11,14 +10,14 @@
 //! - `invoke ID PROCESS TIME FLAGS PART...`: flags are `-` or letters, `i`dempotent, `s`ubscribed,
 //!   `c`ommitted only, `t`ransactional; a part is `s:KEY:VALUE`, `w:KEY:VALUE` (a weak send) or
 //!   `poll`. An id is any number that no other operation of the file has.
-//! - `ok|fail|info ID TIME SEEN...`, one for each part, and fewer if the rest is unknown: of a send
-//!   its offset or `-`, of a poll `p` and `:KEY:OFFSET:VALUE` for each record. Last, if a group
-//!   moved partitions meanwhile, `r` and `:KEY` for each.
+//! - `ok|fail|info ID TIME SEEN...`: one result for each part, or fewer if the rest is unknown. A send's result is its
+//!   offset or `-`. A poll's result is `p`, followed by `:KEY:OFFSET:VALUE` for each record. If a group moved
+//!   partitions meanwhile, the line ends with `r`, followed by `:KEY` for each.
 //! - `crash PROCESS`, `commit PROCESS KEY NEXT UNFINISHED`, `deleted KEY OFFSET`,
 //!   `damaged KEY OFFSET`, `contiguous KEY`, `compacted KEY RECORD-KEYS`, `final`.
 //!
-//! The order of the lines is the order of the events. Each history has one form: what is parsed
-//! and printed is the same again, but for comments and the numbers of the operations.
+//! The lines are in event order. Each history has one canonical form: parsing and printing gives the same text, except
+//! for comments and operation ids.
 
 use crate::history::{Event, History, Misuse, Row, SEND, Start, slice};
 use crate::operation::{
@@ -29,12 +28,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-/// Why a text is no history.
+/// An error in the text form of a history.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ParseError {
     /// The line, from 1.
     pub line: usize,
-    /// What is wrong with it.
+    /// A description of the problem.
     pub problem: String,
 }
 
@@ -51,7 +50,7 @@ impl History {
     ///
     /// # Errors
     ///
-    /// A line is no event, or tells of an operation that is not there.
+    /// A line is not a valid event, or refers to an unknown operation.
     pub fn parse(text: &str) -> Result<Self, ParseError> {
         let mut history = Self::new();
         let mut ids = BTreeMap::new();
@@ -303,7 +302,7 @@ impl History {
         let mut sends = slice(&self.sends, &row.sends).iter();
         let mut reads = slice(&self.reads, &row.reads).iter();
         let parts = slice(&self.parts, &row.parts);
-        // Nothing known is nothing said.
+        // Print no results if none are known.
         let known = slice(&self.sends, &row.sends).iter().any(|send| send.offset.is_some());
         if !known && row.reads.is_empty() && row.end != End::Ok {
             return Ok(());
@@ -325,7 +324,7 @@ impl History {
     }
 }
 
-/// Goes on with the sends of an operation where a part is one.
+/// Advances an iterator over an operation's sends only if the given part is a send.
 trait NextIfSend<'s> {
     fn next_if_send(&mut self, part: u32) -> Option<&'s crate::history::SendRow>;
 }

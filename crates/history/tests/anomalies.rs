@@ -1,4 +1,4 @@
-//! Every anomaly by hand, each beside the near miss that is none. Histories are in their text form.
+//! A hand-written history for every anomaly, each next to a similar valid one. The histories are in text form.
 
 #![allow(clippy::expect_used, clippy::panic, reason = "a test")]
 
@@ -14,7 +14,7 @@ fn report(text: &str) -> Report {
     report
 }
 
-/// What is illegal is of this kind, and of it there is so much.
+/// Asserts that the history has exactly `count` illegal anomalies, all of this kind. Returns the first.
 #[track_caller]
 fn flagged(kind: Kind, count: u64, text: &str) -> Anomaly {
     let report = report(text);
@@ -32,7 +32,7 @@ fn fine(text: &str) -> Report {
     report
 }
 
-/// So often met, and legal.
+/// Asserts that the history is valid, and has `count` legal anomalies of this kind.
 #[track_caller]
 fn legal(kind: Kind, count: u64, text: &str) {
     let report = fine(text);
@@ -80,7 +80,7 @@ fn a_value_that_was_passed_by_and_that_nobody_read_is_lost() {
         "lost-write: key 0: value 11 of operation 1 stood at offset 1; the log was read up to 2, \
          and nobody has read it"
     );
-    // Another consumer has read it; and what is behind the last read is unread, not lost.
+    // A value is not lost if another consumer has read it, or if it lies after the last read.
     fine(&sent(
         "invoke 8 2 6 - poll\nok 8 7 p:0:0:10:0:1:11\ninvoke 9 3 6 - poll\nok 9 7 p:0:2:12",
     ));
@@ -100,7 +100,7 @@ fn a_value_of_an_unknown_operation_is_lost_only_if_another_of_its_values_was_see
     );
     fine(&format!("{torn}invoke 8 2 6 c poll\nok 8 7 p:0:1:11:1:1:21"));
     fine(&format!("{torn}invoke 8 2 6 c poll\nok 8 7 p:0:0:10:0:1:11:1:0:20:1:1:21"));
-    // Who reads what is not committed proves nothing of a transaction.
+    // A `read_uncommitted` read does not prove that a transaction committed.
     fine(&format!("{torn}invoke 8 2 6 - poll\nok 8 7 p:0:0:10:0:1:11:1:1:21"));
 }
 
@@ -118,7 +118,7 @@ fn what_the_final_phase_does_not_show_is_unseen() {
     flagged(Kind::Unseen, 1, &read(":0:0:10:0:1:11"));
     flagged(Kind::Unseen, 3, &read(""));
     fine(&read(":0:0:10:0:1:11:0:2:12"));
-    // Read before is not enough.
+    // A read before the final phase is not enough.
     flagged(
         Kind::Unseen,
         1,
@@ -127,7 +127,7 @@ fn what_the_final_phase_does_not_show_is_unseen() {
          final\ninvoke 8 3 6 - poll\nok 8 7 p:0:0:10:0:1:11",
         ),
     );
-    // Without a final phase nobody says that all was read.
+    // Without a final phase, the history does not claim that everything was read.
     fine(&sent("invoke 8 2 6 - poll\nok 8 7 p:0:0:10:0:1:11"));
 }
 
@@ -144,7 +144,7 @@ fn a_value_of_an_unknown_operation_must_stay_once_it_was_there() {
     let last = "final\ninvoke 9 2 8 - poll\nok 9 9 p";
     fine(&format!("{sent}{last}"));
     flagged(Kind::Unseen, 1, &format!("{sent}invoke 1 3 2 - poll\nok 1 3 p:0:0:10\n{last}"));
-    // Of a transaction only where it was seen committed.
+    // For a transaction, this holds only if a `read_committed` consumer read the value.
     let sent = "invoke 0 1 0 ict s:0:10\ninfo 0 1\n";
     fine(&format!("{sent}invoke 1 3 2 - poll\nok 1 3 p:0:0:10\n{last}"));
     flagged(Kind::Unseen, 1, &format!("{sent}invoke 1 3 2 c poll\nok 1 3 p:0:0:10\n{last}"));
@@ -160,16 +160,16 @@ fn an_offset_holds_one_value() {
          invoke 9 4 6 - poll\nok 9 7 p:0:0:10:0:1:13",
         ),
     );
-    // Told at an offset where another value is read: that one, and it is lost.
+    // A value is acknowledged at an offset where another is read. That is an inconsistent offset and a lost write.
     let text =
         sent("invoke 3 3 0 - s:0:13\nok 3 9 1\ninvoke 8 2 6 - poll\nok 8 7 p:0:0:10:0:1:11:0:2:12");
     let found = report(&text);
     assert_eq!(found.illegal(Kind::InconsistentOffset), 1, "{found}");
     assert_eq!(found.illegal(Kind::LostWrite), 1, "{found}");
-    // At the last offset that was read it is lost as well.
+    // The value is also lost if it was acknowledged at the last offset that was read.
     let found = report(&text.replace("ok 3 9 1", "ok 3 9 2"));
     assert_eq!(found.illegal(Kind::LostWrite), 1, "{found}");
-    // What an operation was told before it turned out unknown binds nobody while it is not seen.
+    // The offset of an unknown or failed operation is not binding as long as its value is not read.
     fine(&text.replace("ok 3 9 1", "info 3 9 1"));
     fine(&text.replace("ok 3 9 1", "fail 3 9 1"));
 }
@@ -195,11 +195,11 @@ fn a_value_stands_where_it_was_acknowledged() {
             &format!("invoke 0 1 0 {flags} s:0:10\nok 0 1 0\ninvoke 1 2 2 - poll\nok 1 3 p:0:1:10"),
         );
     }
-    // Nobody has read so far, and a first copy is no fault of a producer that repeats.
+    // No consumer has reached the acknowledged offset, and a non-idempotent producer may write an earlier copy.
     let early = "invoke 0 1 0 - s:0:10\nok 0 1 5\ninvoke 1 2 2 - poll\nok 1 3 p:0:1:10";
     legal(Kind::Duplicate, 1, early);
     flagged(Kind::Misplaced, 1, &early.replace("invoke 1", "final\ninvoke 1"));
-    // An unknown one stands anywhere.
+    // A value with an unknown outcome may be at any offset.
     fine("invoke 0 1 0 i s:0:10\ninfo 0 1\ninvoke 1 2 2 - poll\nok 1 3 p:0:1:10");
 }
 
@@ -227,13 +227,13 @@ fn what_failed_is_never_read() {
     flagged(Kind::AbortedRead, 1, &read("i", "-", "fail"));
     legal(Kind::AbortedRead, 1, &read("ict", "-", "fail"));
     fine(&read("ict", "c", "info"));
-    // That it is not there in the end is no fault besides.
+    // The value's absence in the final phase is not a second anomaly.
     flagged(
         Kind::AbortedRead,
         1,
         &format!("{}\nfinal\ninvoke 9 3 8 c poll\nok 9 9 p", read("ict", "c", "fail")),
     );
-    // A poll shows nothing unsafe, also in a transaction that fails.
+    // A poll must not return aborted data, even in a transaction that fails.
     flagged(
         Kind::AbortedRead,
         1,
@@ -253,7 +253,7 @@ fn a_transaction_does_not_read_what_it_sends() {
     );
 }
 
-/// Two polls of process 2 after [`SENT`], with other flags and a line between; process 3 reads all.
+/// [`SENT`], followed by two polls of process 2 with `flags` and with `between` in between. Process 3 reads everything.
 fn polls(flags: &str, first: &str, between: &str, second: &str) -> String {
     sent(&format!(
         "invoke 7 3 6 - poll\nok 7 7 p:0:0:10:0:1:11:0:2:12
@@ -272,7 +272,7 @@ fn a_consumer_skips_nothing() {
     );
     fine(&polls("-", ":0:0:10", "", ":0:1:11"));
     legal(Kind::PollSkip, 1, &polls("s", ":0:0:10", "", ":0:2:12"));
-    // It went elsewhere in between, or was lost.
+    // A skip is valid if the consumer crashed or gave up the partition in between.
     fine(&polls("-", ":0:0:10", "crash 2", ":0:2:12"));
     fine(&polls("-", ":0:0:10", "assign 2 kept 1\nassign 2 kept 0", ":0:2:12"));
     flagged(Kind::PollSkip, 1, &polls("-", ":0:0:10", "assign 2 kept 0 1", ":0:2:12"));
@@ -292,7 +292,7 @@ fn what_was_not_committed_is_no_skip_for_who_reads_what_was() {
     };
     fine(&text("fail", "c"));
     fine(&text("info", "c"));
-    // In the log it is, and who reads all must be shown it.
+    // The aborted value is in the log, so a `read_uncommitted` consumer must see it.
     flagged(Kind::PollSkip, 1, &text("fail", "-"));
     flagged(Kind::PollSkip, 1, &text("ok", "c"));
 }
@@ -305,7 +305,7 @@ fn a_failed_operation_moves_no_position_and_an_unknown_one_leaves_it_open() {
     flagged(Kind::PollSkip, 1, &text("fail", ":0:2:12"));
     fine(&text("fail", ":0:1:11:0:2:12"));
     fine(&text("info", ":0:1:11:0:2:12"));
-    // What a failed one began with is not compared either.
+    // The first read of a failed operation is not compared with the position either.
     let failed = "invoke 6 2 7 ict poll\nfail 6 8 p:0:2:12";
     fine(&polls("c", ":0:0:10", failed, ":0:1:11:0:2:12"));
     fine(&text("info", ":0:2:12"));
@@ -353,14 +353,14 @@ fn a_contiguous_key_has_every_offset() {
     flagged(Kind::Hole, 1, &later);
     fine(&format!("{later}\ndeleted 0 2"));
     flagged(Kind::Hole, 1, &format!("{later}\ndeleted 0 1"));
-    // What damage took from nobody knows, but what lies before it.
+    // Damage excuses a hole, unless the hole lies before the damaged offset.
     fine(&format!("{later}\ndamaged 0 1"));
     flagged(Kind::Hole, 1, &format!("{later}\ndamaged 0 3"));
 }
 
 #[test]
 fn sends_of_an_idempotent_producer_keep_their_order() {
-    // Both on their way at once.
+    // Both sends are in flight at once.
     let text = |flags: &str| {
         format!(
             "invoke 0 1 0 {flags} s:0:10\ninvoke 1 1 1 {flags} s:0:11\nok 0 3 1\nok 1 3 0
@@ -369,15 +369,15 @@ fn sends_of_an_idempotent_producer_keep_their_order() {
     };
     flagged(Kind::NonmonotonicSend, 1, &text("i"));
     legal(Kind::NonmonotonicSend, 1, &text("-"));
-    // Unknown ones that were seen, too; but not if the producer is another one.
+    // The rule also covers unknown sends that were read, but not sends of different producers.
     let unknown = text("i").replace("ok 0 3 1", "info 0 3").replace("ok 1 3 0", "info 1 3");
     flagged(Kind::NonmonotonicSend, 1, &unknown);
     fine(&unknown.replace("invoke 1 1", "crash 1\ninvoke 1 1"));
     fine(&unknown.replace("invoke 1 1", "invoke 1 5"));
-    // What was acknowledged before the other began stands before it, whoever sends.
+    // Even without idempotence, a send that was acknowledged before another began must precede it.
     let after = "invoke 0 1 0 - s:0:10\nok 0 1 1\ninvoke 1 1 2 - s:0:11\nok 1 3 0\n";
     flagged(Kind::NonmonotonicSend, 1, after);
-    // The later one is repeated: its copies stand behind too.
+    // Retries may put duplicates of both values after the originals.
     fine(
         "invoke 0 1 0 - s:0:10\nok 0 1 0\ninvoke 1 1 2 - s:0:11\nok 1 3 2
           invoke 8 2 6 - poll\nok 8 7 p:0:0:10:0:1:11:0:2:11:0:3:10",
@@ -421,12 +421,12 @@ fn transactions_that_read_each_other_are_a_cycle() {
          key 1 from operation 1"
     );
     legal(Kind::MixedCycle, 1, &text("it"));
-    // One way is no cycle.
+    // A dependency in only one direction is not a cycle.
     fine(
         "invoke 0 1 0 ict s:0:10 poll\ninvoke 1 2 0 ict s:1:20 poll\nok 0 1 0 p
           ok 1 1 0 p:0:0:10",
     );
-    // The second wrote before the first, and read it: with the order of writes a cycle, and legal.
+    // The second transaction wrote before the first, and read from it. This cycle has a ww edge, so it is legal.
     let mixed = "invoke 0 1 0 ict s:0:10 s:1:20\ninvoke 1 2 0 ict s:1:21 poll
                  ok 1 1 0 p:0:0:10\nok 0 1 0 1";
     legal(Kind::MixedCycle, 1, mixed);
@@ -467,9 +467,9 @@ fn what_was_deleted_is_neither_lost_nor_skipped() {
     let found = report(&text("deleted 0 1"));
     assert_eq!(found.illegal(Kind::LostWrite), 1, "{found}");
     assert_eq!(found.illegal(Kind::PollSkip), 1, "{found}");
-    // Of another key.
+    // A deletion in another key is no excuse.
     assert!(!report(&text("deleted 1 2")).is_valid());
-    // A consumer that had read half goes on behind the gap.
+    // A consumer that had read some of the deleted records continues after the gap.
     fine(&sent(
         "deleted 0 2\ninvoke 8 2 6 - poll\nok 8 7 p:0:0:10\ninvoke 9 2 8 - poll
                 ok 9 9 p:0:2:12",
@@ -481,11 +481,11 @@ fn what_was_damaged_is_no_loss_but_must_not_be_wrong() {
     let text = |rest: &str| sent(&format!("damaged 0 1\nfinal\n{rest}"));
     fine(&text("invoke 8 2 6 - poll\nok 8 7 p:0:0:10"));
     flagged(Kind::LostWrite, 1, &text("invoke 8 2 6 - poll\nok 8 7 p:0:1:11"));
-    // Offsets are given again; what was sent afterwards must not be lost.
+    // Offsets may be reused, but values sent after the damage must not be lost.
     let again = sent("damaged 0 1\ninvoke 3 1 6 i s:0:13\nok 3 7 1\nfinal\n");
     fine(&format!("{again}invoke 8 2 8 - poll\nok 8 9 p:0:0:10:0:1:13"));
     flagged(Kind::Unseen, 1, &format!("{again}invoke 8 2 8 - poll\nok 8 9 p:0:0:10"));
-    // Two that were read at one offset, or one that nobody sent, are wrong whatever was damaged.
+    // Damage excuses neither two values read at one offset nor an invented value.
     flagged(
         Kind::InconsistentOffset,
         1,
@@ -507,7 +507,7 @@ fn a_weak_send_may_be_lost_but_not_be_wrong() {
     };
     fine(&text("w", ":0:0:11"));
     assert_eq!(fine(&text("w", ":0:0:11")).excused, 1);
-    // Found elsewhere it was not lost, and an idempotent producer has no copies.
+    // A value found at another offset was not lost, and an idempotent producer writes no duplicates.
     let elsewhere = text("w", ":0:0:11:0:1:10");
     fine(&elsewhere);
     let found = report(&elsewhere.replace("invoke 0 1 0 -", "invoke 0 1 0 i"));
@@ -545,13 +545,13 @@ fn evidence_is_bounded_and_all_is_counted() {
 
 #[test]
 fn of_a_compacted_key_only_the_last_value_of_a_record_key_must_stay() {
-    // Two record keys: 10 and 12 are of one, 11 is of the other.
+    // Values 10 and 12 share one record key, and 11 has the other.
     let text = |rest: &str| sent(&format!("compacted 0 2\nfinal\n{rest}"));
     fine(&text("invoke 8 2 6 - poll\nok 8 7 p:0:1:11:0:2:12"));
     let apart = "invoke 8 2 8 - poll\nok 8 9 p:0:0:10\ninvoke 9 3 8 - poll\nok 9 9 p:0:2:12";
     flagged(Kind::LostWrite, 1, &text(apart));
     flagged(Kind::Unseen, 1, &text("invoke 8 2 6 - poll\nok 8 7 p:0:0:10:0:1:11"));
-    // What never came replaces nothing.
+    // A failed send does not replace an earlier value.
     let failed = sent("invoke 3 1 6 i s:0:13\nfail 3 7\ncompacted 0 2\nfinal\n");
     flagged(Kind::LostWrite, 1, &format!("{failed}{apart}"));
 }

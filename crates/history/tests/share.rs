@@ -13,7 +13,7 @@ const HELD: &str = "send 0 15; stored 0 5 15; fetch 1 1; delivery 1 1 0 5 15 1";
 const ACCEPTED: &str = "ack 1 0 5 accept sent; ack 1 0 5 accept confirmed";
 const REJECTED: &str = "ack 1 0 5 reject sent; ack 1 0 5 reject confirmed";
 
-/// The first anomaly of a group with the limit 3. Semicolons separate the events.
+/// Returns the first anomaly of a group with a delivery limit of 3. Semicolons separate the events.
 fn judge(parts: &[&str]) -> Option<ShareAnomalyKind> {
     let mut history = ShareHistory::new(3);
     let mut lines = parts.iter().flat_map(|part| part.split("; "));
@@ -21,7 +21,7 @@ fn judge(parts: &[&str]) -> Option<ShareAnomalyKind> {
     pushed.and_then(|()| history.check_end()).err().map(|anomaly| anomaly.kind)
 }
 
-/// The same after [`HELD`], and with a final lag of 0.
+/// Like `judge`, with [`HELD`] before the events and a final lag of 0 after them.
 fn drained(parts: &[&str]) -> Option<ShareAnomalyKind> {
     judge(&[&[HELD], parts, &["lag 0 0"]].concat())
 }

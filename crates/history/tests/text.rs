@@ -1,4 +1,4 @@
-//! The text form and what a history refuses.
+//! Tests of the text form, and of the input that a history rejects.
 
 #![allow(clippy::expect_used, reason = "a test")]
 

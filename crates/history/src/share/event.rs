@@ -17,14 +17,15 @@ use headwater_types::Offset;
 use std::fmt;
 use std::str::FromStr;
 
-/// Something that a client does or learns. It reports a request before it sends it, and an answer after it has come.
+/// An action or observation of a client. The client reports a request before sending it, and a response after receiving
+/// it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShareEvent {
     /// A value is written in a transaction. It must not be delivered before its [`ShareEvent::Send`].
     Write(Key, Value),
     /// A value is sent, or the commit of its transaction is. It may be delivered from now on.
     Send(Key, Value),
-    /// Its producer was told that it is stored, and committed.
+    /// The producer received confirmation that the record is stored and committed.
     Stored(Record),
     /// A member sends a fetch.
     Fetch {
@@ -33,7 +34,7 @@ pub enum ShareEvent {
         /// The receiver.
         broker: i32,
     },
-    /// A member has got a record, by its last fetch from that broker or by a later one that it has not reported.
+    /// A member received a record, through its last reported fetch from that broker or through a later, unreported one.
     Delivery {
         /// The receiver.
         member: Process,
@@ -54,16 +55,16 @@ pub enum ShareEvent {
         offset: Offset,
         /// The type.
         kind: AckType,
-        /// How far it has come.
+        /// The progress of the acknowledgement.
         status: AckStatus,
     },
     /// A dead letter was read.
     Letter {
-        /// The partition that it names.
+        /// The original record's partition.
         key: Key,
-        /// The offset that it names.
+        /// The original record's offset.
         offset: Offset,
-        /// The delivery count that it names.
+        /// The original record's delivery count.
         count: i16,
         /// Its copy of the record, if it has one.
         value: Option<Value>,
@@ -77,9 +78,9 @@ pub enum ShareEvent {
 pub enum AckType {
     /// The work is done.
     Accept,
-    /// The record is to come again.
+    /// The record should be redelivered.
     Release,
-    /// The record is to get a dead letter.
+    /// The record should go to the dead letter topic.
     Reject,
 }
 
@@ -90,14 +91,14 @@ pub enum AckStatus {
     Sent,
     /// The broker has answered without an error.
     Confirmed,
-    /// It has surely changed nothing.
+    /// The acknowledgement definitely had no effect.
     Refused,
 }
 
 impl AckType {
     const ALL: [Self; 3] = [Self::Accept, Self::Release, Self::Reject];
 
-    /// Kafka's number.
+    /// The type's code in Kafka's protocol.
     pub fn code(self) -> i8 {
         self as i8 + 1
     }
@@ -129,7 +130,7 @@ impl AckStatus {
 }
 
 impl ShareEvent {
-    /// The name under which a report counts it, if it does.
+    /// The name of the counter for this event in a report, if it has one.
     pub fn counted_as(&self) -> Option<&'static str> {
         Some(match self {
             Self::Stored(_) => "jobs stored",

@@ -1,11 +1,11 @@
-//! Judges a share group (KIP-932) that reads with `read_committed` from the first record, and has a dead letter topic.
+//! Checks a share group (KIP-932) that reads with `read_committed` from the first record, and has a dead letter topic.
 //!
 //! The order of the events is the only clock. These are legal:
 //!
 //! - A delivery after a confirmed acceptance, if its fetch was sent before.
-//! - Several letters for one record, and delivery counts that repeat.
-//! - Any outcome of an acknowledgement whose answer was lost, or had an error that proves nothing.
-//! - A letter for a record whose acceptance came late. As in Kafka, an acknowledgement below the start offset is
+//! - Several dead letters for one record, and delivery counts that repeat.
+//! - Any outcome of an acknowledgement whose response was lost or had an inconclusive error.
+//! - A dead letter for a record whose acceptance came late. As in Kafka, an acknowledgement below the start offset is
 //!   confirmed and has no effect.
 
 mod event;
@@ -20,30 +20,31 @@ use std::fmt;
 /// The ways in which a share group can fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ShareAnomalyKind {
-    /// A fetch that was sent after a confirmed acceptance or rejection, or after a letter, has brought the record.
+    /// The record was delivered by a fetch that was sent after its confirmed acceptance or rejection, or after its dead
+    /// letter.
     Returned,
     /// The record's transaction is open or aborted.
     Uncommitted,
-    /// Nobody has sent the value to this partition.
+    /// The value was never sent to this partition.
     Invented,
-    /// The offset has had another value.
+    /// A different value was seen at this offset earlier.
     WrongContent,
     /// The delivery count is below 1, or above the limit.
     WrongCount,
-    /// The record has a letter, and was neither rejected nor delivered up to the limit.
+    /// The record has a dead letter, but was neither rejected nor delivered up to the limit.
     EarlyLetter,
-    /// The record has a letter, although an acceptance has taken effect.
+    /// The record has a dead letter, although an acceptance has taken effect.
     AcceptedWithLetter,
-    /// A stored or delivered record has neither an acceptance nor a letter.
+    /// A stored or delivered record has neither an acceptance nor a dead letter.
     Lost,
-    /// The lag has not come to 0.
+    /// The lag has not reached 0.
     Lag,
 }
 
-/// A broken promise.
+/// A violation of a share group's guarantees.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ShareAnomaly {
-    /// The promise.
+    /// The kind of violation.
     pub kind: ShareAnomalyKind,
     /// The record, and the evidence. Events count from 1.
     pub detail: String,
@@ -57,20 +58,20 @@ impl fmt::Display for ShareAnomaly {
 
 impl std::error::Error for ShareAnomaly {}
 
-/// The facts about one offset. Times are the numbers of events.
+/// The known state of one offset. Times are event numbers.
 #[derive(Debug, Default)]
 struct Facts {
     value: Option<Value>,
     is_stored: bool,
-    /// Acceptances that were sent and not refused.
+    /// The number of acceptances that were sent and have not definitely failed.
     acceptances: u32,
     /// The same for rejections.
     rejections: u32,
     /// The first confirmation of an acceptance.
     accepted_at: Option<u64>,
-    /// The first confirmation of an acceptance or a rejection, or the first letter.
+    /// The first confirmation of an acceptance or a rejection, or the first dead letter.
     finished_at: Option<u64>,
-    /// The latest of the fetches that have brought it.
+    /// The time of the latest fetch that delivered the record.
     fetched_at: u64,
     has_letter: bool,
 }
@@ -98,7 +99,7 @@ impl ShareHistory {
     /// Takes the next event.
     ///
     /// # Errors
-    /// The event must not follow the earlier ones.
+    /// The event is illegal after the earlier ones.
     pub fn push(&mut self, event: ShareEvent) -> Result<(), ShareAnomaly> {
         self.events += 1;
         self.apply(event).map_err(|(kind, reason)| ShareAnomaly {
@@ -135,8 +136,9 @@ impl ShareHistory {
         }
     }
 
-    /// Whether a later fetch has brought this offset or a lower one. Then the start offset had not passed it at that time,
-    /// so a confirmed acceptance has taken effect. A lock's duration proves nothing, because a new leader epoch ends it.
+    /// Whether a fetch after `at` delivered this offset or a lower one. If so, the start offset had not passed it at
+    /// that time, so a confirmed acceptance has taken effect. A lock's duration proves nothing, because a new leader
+    /// epoch ends the lock.
     fn was_open_after(&self, key: Key, offset: Offset, at: u64) -> bool {
         let mut lower = self.records.range((key, Offset(i64::MIN))..=(key, offset));
         lower.any(|(_, facts)| facts.fetched_at > at)
@@ -160,7 +162,7 @@ impl ShareHistory {
                 self.check_count(count)?;
                 let fetched_at = self.fetches.get(&(member, broker)).copied().unwrap_or(0);
                 let facts = self.see(record)?;
-                // Its producer may have had no answer.
+                // A delivered record is stored, even if its producer got no response.
                 facts.is_stored = true;
                 facts.fetched_at = facts.fetched_at.max(fetched_at);
                 if let Some(at) = facts.finished_at.filter(|at| *at < fetched_at) {
