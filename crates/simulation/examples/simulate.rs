@@ -35,10 +35,10 @@ simulate [OPTIONS]
   --machine N  with --trace: leave out the events of other machines (the first is 0)
 ";
 
-/// Machines of a run, at most.
+/// The maximum number of machines in a run.
 const MACHINES_MAX: u64 = 9;
 
-/// Runs that the shrinking of one list may take.
+/// The maximum number of runs spent on shrinking one list.
 const SHRINK_TRIES: usize = 200;
 
 struct Options {

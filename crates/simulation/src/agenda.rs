@@ -1,9 +1,9 @@
-//! What is going to happen, and when.
+//! The event queue, ordered by virtual time.
 
 use std::cmp::Ordering;
 use std::collections::BinaryHeap;
 
-/// Microseconds: of virtual time since the simulation began, or how long something takes.
+/// Virtual time in microseconds: either an instant since the start of the simulation, or a duration.
 pub type Micros = u64;
 
 /// A millisecond of virtual time.
@@ -11,7 +11,7 @@ pub const MS: Micros = 1_000;
 /// A second of virtual time.
 pub const SECOND: Micros = 1_000 * MS;
 
-/// Events in the order of their time; those of the same time in the order in which they were added.
+/// A queue of events ordered by time. Events with the same time keep their insertion order.
 #[derive(Debug)]
 pub struct Agenda<E> {
     now: Micros,
@@ -42,7 +42,7 @@ impl<E> PartialOrd for Entry<E> {
 
 impl<E> Ord for Entry<E> {
     fn cmp(&self, other: &Self) -> Ordering {
-        // The heap gives the greatest first.
+        // Reverse the order, because `BinaryHeap` is a max-heap.
         (other.at, other.number).cmp(&(self.at, self.number))
     }
 }
@@ -54,23 +54,23 @@ impl<E> Default for Agenda<E> {
 }
 
 impl<E> Agenda<E> {
-    /// What time it is: that of the event that was taken last.
+    /// The current time, which is the time of the last event taken.
     pub fn now(&self) -> Micros {
         self.now
     }
 
-    /// Adds an event; what should have been already comes next.
+    /// Schedules an event. A time in the past counts as now.
     pub fn at(&mut self, at: Micros, event: E) {
         self.added += 1;
         self.events.push(Entry { at: at.max(self.now), number: self.added, event });
     }
 
-    /// Adds an event that comes after a while.
+    /// Schedules an event after `delay`.
     pub fn after(&mut self, delay: Micros, event: E) {
         self.at(self.now.saturating_add(delay), event);
     }
 
-    /// Takes the next event, and lets time pass until then.
+    /// Takes the next event, and advances the clock to its time.
     pub fn take(&mut self) -> Option<E> {
         let Entry { at, event, .. } = self.events.pop()?;
         self.now = at;

@@ -1,49 +1,49 @@
-//! Who reads what in which group, as its members were told, and whether two can rightly believe it.
+//! Tracks the partitions assigned to each group's members, and detects two owners of one partition.
 
 use crate::agenda::Micros;
 use headwater_history::Key;
 use std::collections::BTreeMap;
 
-/// What the members of each group believe to be theirs.
+/// The partitions that the members of each group believe they own.
 ///
-/// Answers may come late: a member may believe for a while what was true once. So one of two is wrong only
-/// if the other one surely had the partition all the time in which the first was answered.
+/// Responses may be delayed, so a member's assignment may be stale for a while. Two claims conflict only if one member
+/// definitely owned the partition for the whole time that the other's request was in flight.
 #[derive(Debug, Default)]
 pub struct Claims {
-    /// By group and partition, each member that believes to have it, and since when.
+    /// For each group and partition, the members that believe they own it, and since when.
     owners: BTreeMap<String, BTreeMap<Key, BTreeMap<String, Micros>>>,
-    /// Until when each member of each group is one at least, should it never say anything again.
+    /// The time until which each member is sure to stay in its group, even without further requests.
     members: BTreeMap<(String, String), Micros>,
 }
 
-/// Something that a coordinator has agreed to.
+/// A coordinator's response that treats a member as the owner of a partition.
 #[derive(Clone, Copy, Debug)]
 pub struct Agreed<'a> {
-    /// In which group.
+    /// The group id.
     pub group: &'a str,
-    /// About which partition.
+    /// The partition.
     pub key: Key,
-    /// With whom.
+    /// The member id.
     pub member: &'a str,
-    /// When it was asked.
+    /// When the request was sent.
     pub asked_at: Micros,
-    /// When its answer came.
+    /// When the response arrived.
     pub now: Micros,
 }
 
 impl Claims {
-    /// The coordinator has answered a member that it is one, which it stays until then.
+    /// Records that the coordinator confirmed a membership, which lasts at least until `until`.
     pub fn is_member_until(&mut self, group: &str, member: &str, until: Micros) {
         self.members.insert((group.to_owned(), member.to_owned()), until);
     }
 
-    /// A member was told to read a partition.
+    /// Records that a partition was assigned to a member.
     pub fn take(&mut self, told: &Agreed<'_>) {
         let owned = self.owners.entry(told.group.to_owned()).or_default();
         owned.entry(told.key).or_default().insert(told.member.to_owned(), told.now);
     }
 
-    /// A member reads a partition no longer.
+    /// Records that a member gave up a partition.
     pub fn let_go(&mut self, group: &str, key: Key, member: &str) {
         let owned = self.owners.get_mut(group).and_then(|owned| owned.get_mut(&key));
         if let Some(owners) = owned {
@@ -51,7 +51,8 @@ impl Claims {
         }
     }
 
-    /// Says who else surely had the partition when this was agreed to: neither let go nor silent.
+    /// Describes the conflict if another member definitely owned the partition during this request, having neither
+    /// given it up nor timed out.
     pub fn contradicts(&self, told: &Agreed<'_>) -> Option<String> {
         let owners = self.owners.get(told.group)?.get(&told.key)?;
         let surely = |(other, since): &(&String, &Micros)| {
@@ -64,7 +65,7 @@ impl Claims {
         Some(format!("{} {}: {other} has it, not {}", told.group, told.key, told.member))
     }
 
-    /// A group that has had members, and a partition of these that nobody in it reads.
+    /// Finds a group that has had members, and one of `keys` that has no owner in it.
     pub fn unread(&self, keys: &[Key]) -> Option<(&str, Key)> {
         self.owners.iter().find_map(|(group, owned)| {
             let is_read = |key: &Key| owned.get(key).is_some_and(|owners| !owners.is_empty());

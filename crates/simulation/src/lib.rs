@@ -2,14 +2,14 @@
 //!
 //! To test your own programs, turn on the feature `cluster` and start at `Cluster`.
 //!
-//! A [`Plan`] is drawn from a seed: machines and their brokers' settings, clients and their loads, a
-//! network, and a list of [faults](faults::Fault). A [`Simulation`] runs it: the node, the
-//! controller's driver, the log and the client's core are the very code that the shells run, called
-//! in the same order; disk, network, clocks and threads are models that do their worst. `headwater-history`
-//! judges what clients saw, and the [`invariants`] judge what each step touched.
+//! A [`Plan`] is generated from a seed: machines and their brokers' settings, clients and their loads, a network, and a
+//! list of [faults](faults::Fault). A [`Simulation`] runs it. The node, the controller's driver, the log and the
+//! client's core are the production code, called in the same order as by the shells. Disk, network, clocks and threads
+//! are adversarial models. `headwater-history` checks what the clients saw, and the [`invariants`] check the state that
+//! each step touched.
 //!
-//! The same seed gives the same run, to the byte: [`Outcome::hash`] tells. `docs/contributing/simulation.md` says
-//! what is covered and what is not, and how to look into a seed that fails.
+//! The same seed gives the same run, byte for byte, which [`Outcome::hash`] confirms. `docs/contributing/simulation.md`
+//! describes the coverage and its limits, and how to debug a failing seed.
 //!
 //! ```
 //! use headwater_simulation::{Plan, Simulation, Trace};

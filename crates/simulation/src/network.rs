@@ -1,8 +1,8 @@
-//! A network of bytes: connections whose two directions deliver in order, in pieces, late, and not
-//! at all once they are cut.
+//! A simulated network of byte streams. Each direction of a connection delivers in order, in pieces and with delays,
+//! and delivers nothing while it is cut.
 //!
-//! It knows no requests. What one side sends comes out at the other in pieces of any size, each with
-//! a delay of its own; order is kept within a connection and between connections is not.
+//! The network knows nothing about requests. Sent bytes arrive in pieces of any size, each with its own delay. Order is
+//! kept within a connection, but not between connections.
 
 use crate::agenda::{MS, Micros, SECOND};
 use crate::random::Random;
@@ -10,11 +10,11 @@ use bytes::Bytes;
 use headwater_types::BrokerId;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Names a client's place in a simulation.
+/// A client's index in a simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct ClientId(pub usize);
 
-/// Names a machine's place in a simulation.
+/// A machine's index in a simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct MachineId(pub usize);
 
@@ -34,13 +34,13 @@ impl MachineId {
         BrokerId(i32::try_from(self.0 + 1).unwrap_or(i32::MAX))
     }
 
-    /// The machine of that name, if names of machines look like that.
+    /// Parses a machine's host name.
     pub fn of_host(host: &str) -> Option<Self> {
         host.strip_prefix("machine-")?.parse().ok().map(Self)
     }
 }
 
-/// One that can have connections.
+/// An endpoint of connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Party {
     /// A client: it only connects.
@@ -58,7 +58,7 @@ pub enum Port {
     Controller,
 }
 
-/// Names a connection.
+/// Identifies a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PipeId(pub u64);
 
@@ -85,36 +85,36 @@ impl Side {
     }
 }
 
-/// What comes out of a connection.
+/// An item that a connection delivers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Piece {
-    /// To the server: somebody wants to connect. To the client: the connection is there.
+    /// At the server, a connection request. At the client, its acceptance.
     Open,
     /// Some of the bytes that were sent.
     Bytes(Bytes),
-    /// The other side is gone, or never was there.
+    /// The peer has closed or refused the connection.
     End,
 }
 
-/// Something arrives at one side of a connection at a time.
+/// The scheduled arrival of a piece at one side of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Arrival {
-    /// When.
+    /// The arrival time.
     pub at: Micros,
-    /// On which connection.
+    /// The connection.
     pub pipe: PipeId,
-    /// Where.
+    /// The receiving side.
     pub to: Side,
 }
 
 /// The parties of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ends {
-    /// The one that connected.
+    /// The party that connected.
     pub client: Party,
     /// The machine that was connected to.
     pub server: MachineId,
-    /// At which port.
+    /// The server's port.
     pub port: Port,
 }
 
@@ -133,31 +133,31 @@ impl Ends {
 pub struct Speed {
     /// Usual delay.
     pub delay: Micros,
-    /// How many of a thousand pieces are split once more.
+    /// The probability, per mille, that a piece is split again.
     pub split_per_mille: u64,
 }
 
 /// How long after a send a party learns at the latest that its connection has vanished.
 pub(crate) const SILENCE_MAX: Micros = 3 * SECOND;
 
-/// How long a client waits before it asks a silent machine again.
+/// The interval at which a connection attempt to an unresponsive machine is retried.
 const ASK_AGAIN: Micros = SECOND;
 
-/// Everything between clients and machines.
+/// The network between all clients and machines.
 ///
-/// An attempt to connect has three ends:
+/// A connection attempt has three possible outcomes:
 ///
-/// * The machine answers: the connection is there, or is refused because nobody listens.
-/// * The machine has no power, or a link is cut: nothing comes back until that is over.
+/// * The machine responds. It accepts the connection, or refuses it because the port is closed.
+/// * The machine has no power, or a link is cut. There is no response until the fault ends.
 /// * A machine loses power later: its connections have *vanished*. The other side learns of it only
 ///   some time after it has sent something.
 #[derive(Debug)]
 pub struct Network {
     pipes: BTreeMap<PipeId, Pipe>,
     opened: u64,
-    /// What is wrong on the way from one party to another.
+    /// The faults on the route from one party to another.
     troubles: BTreeMap<(Party, Party), Trouble>,
-    /// Until when nothing gets to or from a machine.
+    /// The time until which each machine is isolated.
     islands: BTreeMap<MachineId, Micros>,
     /// Machines without power.
     dark: BTreeSet<MachineId>,
@@ -176,16 +176,16 @@ struct Pipe {
     ends: Ends,
     to_client: Lane,
     to_server: Lane,
-    /// The side that went without a word.
+    /// The side that disappeared without closing the connection.
     vanished: Option<Side>,
 }
 
 #[derive(Debug, Default)]
 struct Lane {
     pieces: VecDeque<Piece>,
-    /// When the last of them arrives.
+    /// The arrival time of the last piece.
     last_at: Micros,
-    /// Whether an end was sent: nothing comes behind it.
+    /// Whether this direction has ended, so that no more pieces follow.
     ended: bool,
 }
 
@@ -203,7 +203,7 @@ impl Network {
         }
     }
 
-    /// Somebody asks for a connection: something will arrive at the machine.
+    /// Starts a connection attempt. Returns its pipe, and the arrival of the request at the server.
     pub fn connect(&mut self, now: Micros, ends: Ends) -> (PipeId, Arrival) {
         self.opened += 1;
         let id = PipeId(self.opened);
@@ -215,7 +215,7 @@ impl Network {
         (id, arrival)
     }
 
-    /// The server answers a request to connect.
+    /// The server accepts a connection request.
     pub fn accept(&mut self, now: Micros, pipe: PipeId, arrivals: &mut Vec<Arrival>) {
         self.push(now, pipe, Side::Client, Piece::Open, arrivals);
     }
@@ -253,7 +253,7 @@ impl Network {
         if let Some(lost) = self.pipes.get(&pipe)
             && let Some(gone) = lost.vanished
         {
-            // The side that is gone knows nothing of it any more; only the other one can.
+            // The vanished side has forgotten the connection, so only the other side can close it.
             if from != gone {
                 self.pipes.remove(&pipe);
             }
@@ -261,26 +261,26 @@ impl Network {
         }
         self.push(now, pipe, from.other(), Piece::End, arrivals);
         if let Some(pipe) = self.pipes.get_mut(&pipe) {
-            // Nobody is there any more to whom something could arrive.
+            // The closing side receives nothing more.
             let lane = pipe.lane(from);
             lane.pieces.clear();
             lane.ended = true;
         }
     }
 
-    /// The connection breaks: of what is under way nothing arrives, both sides learn of it in time.
+    /// Resets a connection. Bytes in flight are lost, and both sides eventually see the end.
     pub fn reset(&mut self, now: Micros, id: PipeId, arrivals: &mut Vec<Arrival>) {
         for to in [Side::Client, Side::Server] {
             if let Some(pipe) = self.pipes.get_mut(&id) {
-                // An end that is under way stays, because no second one would follow it.
+                // Keep an `End` that is in flight, because no second one would follow it.
                 pipe.lane(to).pieces.retain(|piece| *piece == Piece::End);
             }
             self.push(now, id, to, Piece::End, arrivals);
         }
     }
 
-    /// A machine has lost its power: nothing answers there, and its connections are gone without a word.
-    /// The other side of each learns of it when it sends something, a while later.
+    /// Cuts a machine's power. It stops responding, and its connections vanish silently. Each peer notices that some
+    /// time after it next sends.
     pub fn darken(&mut self, machine: MachineId) {
         self.dark.insert(machine);
         for (id, side) in self.pipes_of(Party::Machine(machine)) {
@@ -301,12 +301,12 @@ impl Network {
     fn lose_side(&mut self, id: PipeId, gone: Side) {
         let Some(pipe) = self.pipes.get_mut(&id) else { return };
         if pipe.vanished == Some(gone.other()) {
-            // Now nobody is left who could learn of it.
+            // Both sides are gone now.
             self.pipes.remove(&id);
             return;
         }
         if gone == Side::Server && pipe.to_server.pieces.front() == Some(&Piece::Open) {
-            // The machine has not heard of it yet: it is asked again.
+            // The connection request has not reached the machine yet, so it is retried.
             return;
         }
         if !pipe.lane(gone.other()).ended {
@@ -321,8 +321,8 @@ impl Network {
         }
     }
 
-    /// Takes what an [`Arrival`] announced: an error with the time at which to look again where its
-    /// direction is cut, and nothing where it was lost meanwhile.
+    /// Takes the piece of an [`Arrival`]. Returns `Err` with a retry time if the direction is cut, and `None` if the
+    /// piece was lost meanwhile.
     pub fn arrive(&mut self, arrival: Arrival) -> Result<Option<Piece>, Micros> {
         let Some(pipe) = self.pipes.get_mut(&arrival.pipe) else { return Ok(None) };
         let ends = pipe.ends;
@@ -348,12 +348,12 @@ impl Network {
         Ok(piece)
     }
 
-    /// Whether the other side of a connection has gone without a word, and this side has sent nothing since.
+    /// Whether the peer has vanished silently, and this side has sent nothing since.
     pub(crate) fn has_vanished(&self, pipe: PipeId, from: Side) -> bool {
         self.pipes.get(&pipe).is_some_and(|pipe| pipe.vanished == Some(from.other()))
     }
 
-    /// Whose connection it is.
+    /// The endpoints of a connection.
     pub fn ends(&self, pipe: PipeId) -> Option<Ends> {
         self.pipes.get(&pipe).map(|pipe| pipe.ends)
     }
@@ -366,25 +366,25 @@ impl Network {
         self.pipes.iter().filter_map(|(id, pipe)| Some((*id, side_of(pipe)?))).collect()
     }
 
-    /// Nothing of what a party sends arrives at the other until then; it is held back, not lost.
+    /// Blocks the traffic from one party to another until `until`. The bytes are delayed, not lost.
     pub fn cut(&mut self, from: Party, to: Party, until: Micros) {
         let trouble = self.troubles.entry((from, to)).or_default();
         trouble.cut_until = trouble.cut_until.max(until);
     }
 
-    /// What a party sends to the other until then takes much longer.
+    /// Slows down the traffic from one party to another until `until`.
     pub fn clog(&mut self, from: Party, to: Party, until: Micros) {
         let trouble = self.troubles.entry((from, to)).or_default();
         trouble.clogged_until = trouble.clogged_until.max(until);
     }
 
-    /// Nothing gets to or from a machine until then.
+    /// Blocks all traffic to and from a machine until `until`.
     pub fn isolate(&mut self, machine: MachineId, until: Micros) {
         let known = self.islands.entry(machine).or_default();
         *known = until.max(*known);
     }
 
-    /// Ends all cuts and clogs.
+    /// Ends all blocking and slowing of traffic.
     pub fn heal(&mut self) {
         self.troubles.clear();
         self.islands.clear();
@@ -424,7 +424,7 @@ impl Pipe {
         }
     }
 
-    /// Whether nobody will hear of it any more.
+    /// Whether the connection has nothing left to deliver to either side.
     fn is_over(&self) -> bool {
         let lanes = [&self.to_client, &self.to_server];
         self.vanished.is_none() && lanes.iter().all(|lane| lane.ended && lane.pieces.is_empty())

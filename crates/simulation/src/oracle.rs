@@ -1,5 +1,5 @@
-//! The view from outside of all brokers: every topic and record that a client was told of, the clients' history, and
-//! the broken rules.
+//! The oracle observes a run from outside the brokers. It tracks every topic and record that clients have seen, the
+//! clients' history, and the violations.
 
 mod cluster;
 
@@ -17,20 +17,20 @@ use headwater_types::{EndOffset, Offset, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// How long an answer may take whose turn has come while nothing is wrong: disk and network of a
-/// simulation are far quicker, even where much has piled up.
+/// How long a response that is due may take in the absence of faults. The simulated disk and network are far faster,
+/// even with a backlog.
 const PROMPT: Micros = 1_500 * MS;
 
 /// The changes that a topic may undergo, and that its clients must expect.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TopicKind {
-    /// Nothing: what was acknowledged stays.
+    /// No changes: acknowledged records stay.
     Stable,
-    /// Records are deleted from its front when somebody says so.
+    /// DeleteRecords removes its oldest records.
     Trimmed,
-    /// Its oldest records are deleted by and by.
+    /// Retention deletes its oldest records.
     Aging,
-    /// Of the records of one key all but the newest are removed by and by.
+    /// Compaction removes all but the newest record of each key.
     Compacted,
     /// It is deleted, and created again under the same name.
     Passing,
@@ -39,11 +39,11 @@ pub enum TopicKind {
 }
 
 impl TopicKind {
-    /// All of them.
+    /// All kinds.
     pub const ALL: [Self; 6] =
         [Self::Stable, Self::Trimmed, Self::Aging, Self::Compacted, Self::Passing, Self::Victim];
 
-    /// The beginning of the names of such topics.
+    /// The name prefix of topics of this kind.
     pub fn prefix(self) -> &'static str {
         match self {
             Self::Stable => "stable",
@@ -55,7 +55,7 @@ impl TopicKind {
         }
     }
 
-    /// Whether its log begins where it was begun: no record leaves its front for good.
+    /// Whether the log start offset of such a topic never advances.
     pub fn keeps_its_front(self) -> bool {
         matches!(self, Self::Stable | Self::Compacted)
     }
@@ -68,7 +68,7 @@ impl TopicKind {
     }
 }
 
-/// A topic that is there, as far as clients were told.
+/// A topic that exists, as far as clients know.
 #[derive(Clone, Debug)]
 pub struct Topic {
     /// Its name.
@@ -84,43 +84,43 @@ pub struct Topic {
 /// One partition of one incarnation of a topic.
 #[derive(Clone, Debug)]
 pub struct Partition {
-    /// Its name in the history.
+    /// The partition's key in the history.
     pub key: Key,
     /// The topic's name.
     pub topic: String,
     /// The topic's id.
     pub id: TopicId,
-    /// Which one.
+    /// The partition index.
     pub index: i32,
     /// The changes that it may undergo.
     pub kind: TopicKind,
 }
 
-/// Something that must not be.
+/// A violation of a rule.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
     /// When it was seen.
     pub at: Micros,
     /// Which rule was broken.
     pub rule: &'static str,
-    /// How.
+    /// The details.
     pub what: String,
 }
 
-/// How much was done.
+/// Counts of the clients' work.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
     /// Operations of clients: batches sent, fetches, changes of topics and configs.
     pub operations: u64,
-    /// Records whose sender was told that they are kept.
+    /// The number of acknowledged records.
     pub acknowledged: u64,
-    /// Records read, every reading counted.
+    /// The number of records read, including repeated reads.
     pub read: u64,
-    /// Offsets of which a member of a group was told that they are kept.
+    /// The number of acknowledged offset commits.
     pub committed: u64,
 }
 
-/// The view from outside.
+/// Observes a run from outside the brokers, and collects violations.
 #[derive(Default)]
 pub struct Oracle {
     /// How many machines there are.
@@ -141,37 +141,37 @@ pub struct Oracle {
     unclean: BTreeSet<TopicPartition>,
     /// Partitions in whose only good copy bits may have changed.
     flipped: BTreeSet<Key>,
-    /// Their topics.
+    /// The topics of the partitions in `flipped`.
     flipped_topics: BTreeSet<TopicId>,
     /// The end of the metadata that each machine has applied.
     applied: BTreeMap<MachineId, EndOffset>,
-    /// When each machine applied metadata that was newer than all that it had before, in order.
+    /// For each machine, the metadata images that it applied for the first time, in order and with their times.
     learned: BTreeMap<MachineId, Vec<(Micros, Arc<Image>)>>,
     history: History,
     topics: BTreeMap<String, Topic>,
     gone: BTreeSet<TopicId>,
-    /// Those whose deletion was confirmed, and the ids of topics that are going, by name.
+    /// The topics whose deletion was confirmed. `going` has the unconfirmed deletions, by name.
     deleted: BTreeSet<TopicId>,
     going: BTreeMap<String, TopicId>,
-    /// When a producer was told that a partition is kept up to an offset, in order.
+    /// For each partition, the end offsets acknowledged to producers, in order and with their times.
     told: BTreeMap<Key, Vec<(i64, Micros)>>,
     partitions: BTreeMap<(TopicId, i32), Partition>,
     next_value: u64,
     committed: BTreeMap<Key, i64>,
-    /// How far groups were told to have committed.
+    /// The highest acknowledged offset commit of each group and partition.
     of_groups: BTreeMap<(String, Key), i64>,
     /// The records that members of groups have finished.
     processed: BTreeMap<(String, Key), Progress>,
     claims: Claims,
     books: Books,
     jobs: Jobs,
-    /// Events, by their names in a report.
+    /// Event counts, by their names in a report.
     counts: BTreeMap<&'static str, u64>,
     /// Whether a fault has set the wall clock of a machine.
     clocks_differ: bool,
     /// When each transaction coordinator last moved, by its partition.
     coordinator_moved_at: BTreeMap<i32, Micros>,
-    /// When one last moved while the clocks differed.
+    /// When a transaction coordinator last moved while the wall clocks differed.
     misjudged_at: Option<Micros>,
     rotten: BTreeSet<Key>,
     invariants: Invariants,
@@ -179,16 +179,16 @@ pub struct Oracle {
     violations: Vec<Violation>,
     tally: Tally,
     now: Micros,
-    /// Until when something that went wrong, or what follows from it, may keep an answer away.
+    /// Until this time a fault or its effects may delay responses.
     trouble_until: Micros,
-    /// Until then a fault slows down even a cluster that has settled.
+    /// Until this time a fault slows down even a cluster that has settled.
     delay_until: Micros,
     /// While a minority is away: the other machines, and since when they have been settled.
     settled: BTreeMap<MachineId, Micros>,
 }
 
 impl Oracle {
-    /// The view of a run with so many machines.
+    /// The oracle for a run with `machines` machines.
     pub fn new(machines: usize) -> Self {
         Self { machines, ..Self::default() }
     }
@@ -198,23 +198,22 @@ impl Oracle {
         self.machines.max(1)
     }
 
-    /// Whether there are several machines. Then a client may be told what was true a moment ago, and asks
-    /// again.
+    /// Whether there are several machines. In that case a client may get a stale response, and retries.
     pub fn is_cluster(&self) -> bool {
         self.machines > 1
     }
 
-    /// Sets the time for what follows.
+    /// Sets the current time.
     pub fn set_now(&mut self, now: Micros) {
         self.now = now;
     }
 
-    /// The topics that are there, by name.
+    /// The existing topics, sorted by name.
     pub fn topics(&self) -> impl Iterator<Item = &Topic> {
         self.topics.values()
     }
 
-    /// A topic that is there.
+    /// Looks up an existing topic.
     pub fn topic(&self, name: &str) -> Option<&Topic> {
         self.topics.get(name)
     }
@@ -224,7 +223,7 @@ impl Oracle {
         self.gone.contains(&id)
     }
 
-    /// A client was told of a topic.
+    /// Records a topic that a client saw in a response.
     pub fn topic_seen(&mut self, name: &str, id: TopicId, partitions: i32) {
         let Some(kind) = TopicKind::of(name) else { return };
         if self.is_gone(id) {
@@ -251,7 +250,7 @@ impl Oracle {
         }
     }
 
-    /// Somebody asks for a topic's deletion: from now on it may be gone.
+    /// Records that a topic's deletion was requested. From now on it may be gone.
     pub fn topic_going(&mut self, name: &str) {
         let Some(topic) = self.topics.remove(name) else { return };
         self.gone.insert(topic.id);
@@ -279,7 +278,7 @@ impl Oracle {
         self.deleted.contains(&id)
     }
 
-    /// A producer was told that everything before an offset is kept.
+    /// Records that a partition was acknowledged to a producer up to the offset `before`.
     pub fn told(&mut self, key: Key, before: i64) {
         let told = self.told.entry(key).or_default();
         if told.last().is_none_or(|(known, _)| *known < before) {
@@ -287,12 +286,12 @@ impl Oracle {
         }
     }
 
-    /// The offset up to which producers were told that a partition is kept.
+    /// The end offset up to which a partition was acknowledged to producers.
     pub fn told_before(&self, key: Key) -> i64 {
         self.told.get(&key).and_then(|told| told.last()).map_or(0, |(before, _)| *before)
     }
 
-    /// When a producer was told that a record is kept, if one was.
+    /// When a record was acknowledged to a producer, if it was.
     pub fn told_at(&self, key: Key, offset: i64) -> Option<Micros> {
         let told = self.told.get(&key)?;
         told.get(told.partition_point(|(before, _)| *before <= offset)).map(|(_, at)| *at)
@@ -303,9 +302,8 @@ impl Oracle {
         self.history.deleted_below(key, Offset(below));
     }
 
-    /// The only copy of what a partition held was damaged. Of what it tells from now on only the
-    /// content is looked at: at its end, damage cannot be told from what a power cut has torn, so
-    /// that offsets may be given anew.
+    /// Records that a partition's only copy was damaged. From now on only the content of its records is checked. Damage
+    /// at the log end looks like a torn write, so offsets may be reused.
     pub fn damaged(&mut self, key: Key) {
         self.flipped.insert(key);
         let place = self.partitions.values().find(|place| place.key == key);
@@ -335,34 +333,34 @@ impl Oracle {
         self.flipped_topics.contains(&id)
     }
 
-    /// A partition, by its place.
+    /// Looks up a partition by topic id and index.
     pub fn partition(&self, id: TopicId, index: i32) -> Option<&Partition> {
         self.partitions.get(&(id, index))
     }
 
-    /// The partition of a key of the history, in words.
+    /// The `topic-partition` name of a key in the history.
     pub fn describe(&self, key: Key) -> String {
         let place = self.partitions.values().find(|place| place.key == key);
         place.map_or_else(String::new, |place| format!("{}-{}", place.topic, place.index))
     }
 
-    /// All partitions of topics that are there.
+    /// All partitions of the existing topics.
     pub fn partitions(&self) -> impl Iterator<Item = &Partition> {
         self.partitions.values().filter(|partition| !self.is_gone(partition.id))
     }
 
-    /// A partition was told to be committed before this offset.
+    /// Records a high watermark that a broker reported.
     pub fn committed(&mut self, key: Key, before: i64) {
         let known = self.committed.entry(key).or_insert(before);
         *known = before.max(*known);
     }
 
-    /// How far a partition is committed at least.
+    /// A lower bound of a partition's high watermark.
     pub fn committed_before(&self, key: Key) -> i64 {
         self.committed.get(&key).copied().unwrap_or(0)
     }
 
-    /// A group was told that its offset of a partition is kept.
+    /// Records an acknowledged offset commit.
     pub fn group_committed_to(&mut self, group: &str, key: Key, offset: i64) {
         self.tally.committed += 1;
         let known = self.of_groups.entry((group.to_owned(), key)).or_insert(offset);
@@ -374,12 +372,12 @@ impl Oracle {
         self.of_groups.get(&(group.to_owned(), key)).copied().unwrap_or(0)
     }
 
-    /// A member of a group has done with a record.
+    /// Records that a group member has processed a record.
     pub fn processed(&mut self, group: &str, key: Key, offset: i64) {
         self.processed.entry((group.to_owned(), key)).or_default().done(offset);
     }
 
-    /// The first record that no member of a group has done with.
+    /// The first offset that no member of a group has processed.
     pub fn processed_before(&self, group: &str, key: Key) -> i64 {
         self.processed.get(&(group.to_owned(), key)).map_or(0, Progress::before)
     }
@@ -437,7 +435,7 @@ impl Oracle {
         &mut self.claims
     }
 
-    /// A partition of a topic that stays which some group with members does not read, in words.
+    /// Describes a partition of a stable topic that has no owner in some group with members.
     pub fn unread(&self) -> Option<String> {
         let stable = self.partitions().filter(|partition| partition.kind == TopicKind::Stable);
         let keys: Vec<Key> = stable.map(|partition| partition.key).collect();
@@ -445,25 +443,25 @@ impl Oracle {
         Some(format!("{group} waits for somebody to read {key}"))
     }
 
-    /// Values that nobody has sent before: the first of so many.
+    /// Reserves `count` consecutive unused values, and returns the first.
     pub fn draw_values(&mut self, count: u64) -> u64 {
         let first = self.next_value;
         self.next_value += count;
         first
     }
 
-    /// A client begins something.
+    /// Records the start of a client's operation.
     pub fn invoke(&mut self, process: Process, operation: Operation) -> OperationId {
         self.tally.operations += 1;
         self.history.invoke(process, self.now, operation)
     }
 
-    /// A client does something that no history is kept of.
+    /// Counts a client's operation that is not part of the history.
     pub fn count_operation(&mut self) {
         self.tally.operations += 1;
     }
 
-    /// A client learns what came of it.
+    /// Records the outcome of a client's operation.
     pub fn complete(&mut self, id: OperationId, outcome: Outcome) {
         if outcome.end == End::Ok {
             for seen in &outcome.seen {
@@ -482,12 +480,12 @@ impl Oracle {
         }
     }
 
-    /// The history, to be added to.
+    /// Mutable access to the history.
     pub fn history(&mut self) -> &mut History {
         &mut self.history
     }
 
-    /// A client or the simulation saw something that rules speak of.
+    /// Checks an observation against the invariants.
     pub fn see(&mut self, sight: &Sight<'_>) {
         let mut broken = Vec::new();
         self.invariants.see(sight, &mut broken);
@@ -506,22 +504,22 @@ impl Oracle {
         &self.violations
     }
 
-    /// How much was done.
+    /// The counts of the clients' work.
     pub fn tally(&self) -> Tally {
         self.tally
     }
 
-    /// Something goes wrong, and may keep answers away until then.
+    /// Records a fault that may delay responses until `until`.
     pub fn trouble(&mut self, until: Micros) {
         self.trouble_until = self.trouble_until.max(until);
     }
 
-    /// Whether an answer that was due at `since` comes late. A fault excuses only the time until its trouble has ended.
+    /// Whether a response that was due at `since` is late. A fault excuses only the time until its effects have ended.
     pub fn is_late(&self, since: Micros) -> bool {
         self.now.saturating_sub(since.max(self.trouble_until)) > PROMPT
     }
 
-    /// Whether nothing has been wrong for so long.
+    /// Whether the last `time` microseconds were free of faults and their effects.
     pub fn is_calm_for(&self, time: Micros) -> bool {
         self.trouble_until.saturating_add(time) <= self.now
     }

@@ -1,4 +1,4 @@
-//! The parts of a run, drawn from its seed.
+//! The plan of a run, generated from its seed.
 
 mod cluster;
 mod long;
@@ -21,14 +21,14 @@ use headwater_history::Process;
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig, ServerConfigError};
 use std::sync::Arc;
 
-/// When faults begin: topics and producers have come about by then.
+/// The time at which faults begin. Topics and producers exist by then.
 const CALM: Micros = 5 * SECOND;
-/// When they end.
+/// The time at which faults end on a single machine.
 const RUN_TIME: Micros = 240 * SECOND;
-/// The same in a cluster, whose machines have more to do in a second.
+/// The time at which faults end in a cluster. It is earlier, because a cluster does more work per second.
 const CLUSTER_RUN_TIME: Micros = 80 * SECOND;
 
-/// How many of a thousand runs look for expired offsets often.
+/// The share of runs, per mille, that check for expired offsets frequently.
 const EXPIRY_PER_MILLE: u64 = 100;
 
 /// One machine of a run.
@@ -43,13 +43,13 @@ pub struct MachinePlan {
 /// A whole run.
 #[derive(Clone, Debug)]
 pub struct Plan {
-    /// The source of all chance.
+    /// The source of all randomness.
     pub seed: u64,
     /// When the faults are over.
     pub heals_at: Micros,
     /// The machines.
     pub machines: Vec<MachinePlan>,
-    /// How they form a cluster, if they are several.
+    /// The cluster's setup, if there are several machines.
     pub cluster: Option<ClusterPlan>,
     /// The network.
     pub speed: Speed,
@@ -63,7 +63,7 @@ pub struct Plan {
     pub members: Vec<MemberPlan>,
     /// How many transactional producers make transfers in the bank.
     pub tellers: u32,
-    /// How many times longer than usual the tellers and the writer of tables pause.
+    /// The factor by which the pauses of the tellers and of the table writer are multiplied.
     pub slowdown: u64,
     /// The programs that write with our own library.
     pub producer_programs: Vec<ProgramPlan>,
@@ -97,7 +97,7 @@ impl Plan {
         Self::draw_with_machines(seed, 1)
     }
 
-    /// The run of a seed with so many machines.
+    /// The run of a seed with `machines` machines.
     ///
     /// # Errors
     /// A broker's configuration is refused, which is a bug.
@@ -108,11 +108,11 @@ impl Plan {
         }
         let often = [("offsets.retention.check.interval.ms".to_owned(), "500".to_owned())];
         let plan = Self::draw_with(seed, machines, cluster, &often)?;
-        // An empty group expires, and then counts its generations anew. The rules for members cannot follow that.
+        // An empty group expires, and then its generations restart. The checks of group members cannot handle that.
         Ok(Self { members: Vec::new(), consumer_programs: Vec::new(), tellers: 3, ..plan })
     }
 
-    /// The same for a given cluster. `overrides` replace settings of every broker.
+    /// Generates the plan for a given cluster. `overrides` replace settings of every broker.
     fn draw_with(
         seed: u64,
         machines: usize,
@@ -218,7 +218,7 @@ impl Plan {
             .collect();
         let mut members = Vec::new();
         for group in 0..u32::try_from(random.between(1, 4)).unwrap_or(1) {
-            // Some groups are of one protocol, others change theirs as members come and go.
+            // Some groups use one protocol. Others switch protocols as members join and leave.
             let classic_per_mille = *random.pick(&[0, 500, 500, 1_000]).unwrap_or(&500);
             let mut draw = |_| match random.per_mille(classic_per_mille) {
                 true => Protocol::Classic,
@@ -250,14 +250,14 @@ impl Plan {
         })
     }
 
-    /// How many replicas the settings want for the offsets topic.
+    /// The configured replication factor of the offsets topic.
     pub(crate) fn offsets_replicas(&self) -> usize {
         let Some(first) = self.machines.first() else { return 0 };
         let settings = BrokerConfig::resolve(Layers::at_start(&first.config.server));
         usize::try_from(settings.offsets_topic_replication_factor).unwrap_or(0)
     }
 
-    /// The same run, over after a part of its time, with the faults until then.
+    /// The same run with its fault phase divided by `divisor`. Later faults are dropped.
     #[must_use]
     pub fn shortened(&self, divisor: u64) -> Self {
         let heals_at = self.heals_at / divisor.max(1);
@@ -297,7 +297,7 @@ fn draw_faults(
     }
     let hazard = hazard_of(cluster);
     let survivable = |fault: Fault| match fault.kind {
-        // Three machines always keep their votes, because two voters cannot go on when one of them is lost.
+        // Three machines are never removed from the voters, because a quorum of two cannot survive the loss of one.
         FaultKind::Demote { .. } if hazard == Hazard::LostDisks && machines > 3 => {
             Some(Fault { machine: fault.machine % (machines - 3), ..fault })
         }

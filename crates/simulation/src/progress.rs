@@ -1,18 +1,18 @@
-//! How far the members of a group have come in a partition, all together.
+//! The combined progress of a group's members in one partition.
 
 use std::collections::BTreeSet;
 
-/// The records of a partition that some member has done with. Offsets have no gaps there.
+/// The records of a partition that some member has processed. The partition's offsets must have no gaps.
 #[derive(Debug, Default)]
 pub struct Progress {
     /// All records before this offset are done.
     before: i64,
-    /// Later ones that are.
+    /// The later offsets that are done.
     ahead: BTreeSet<i64>,
 }
 
 impl Progress {
-    /// A record is done; perhaps it was before.
+    /// Marks a record as done. It may be done already.
     pub fn done(&mut self, offset: i64) {
         if offset >= self.before {
             self.ahead.insert(offset);
@@ -22,7 +22,7 @@ impl Progress {
         }
     }
 
-    /// The first record that nobody has done with.
+    /// The first offset that no member has processed.
     pub fn before(&self) -> i64 {
         self.before
     }

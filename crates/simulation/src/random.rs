@@ -1,8 +1,8 @@
-//! Chance from a seed: everything that is drawn in a simulation is drawn here.
+//! Seeded randomness. All random choices of a simulation are made here.
 
 use headwater_types::SplitMix64;
 
-/// A stream of numbers that its seed fixes.
+/// A pseudo-random stream that its seed determines.
 #[derive(Clone, Debug)]
 pub struct Random {
     stream: SplitMix64,
@@ -14,7 +14,7 @@ impl Random {
         Self { stream: SplitMix64::new(seed) }
     }
 
-    /// A stream of its own for what `label` names: what is drawn from one does not move another.
+    /// An independent stream for `label`. Drawing from one stream does not affect another.
     pub fn named(seed: u64, label: &str) -> Self {
         let mut state = seed ^ 0x6a09_e667_f3bc_c908;
         for byte in label.bytes() {
@@ -28,24 +28,24 @@ impl Random {
         self.stream.draw()
     }
 
-    /// A number below `end`; 0 where there is none.
+    /// A number below `end`, or 0 if `end` is 0.
     pub fn below(&mut self, end: u64) -> u64 {
-        // By multiplication, whose skew nobody will notice.
+        // Scale by multiplication. The bias is negligible.
         let product = u128::from(self.draw()) * u128::from(end);
         u64::try_from(product >> 64).unwrap_or(0)
     }
 
-    /// A number from `least` on, and below `end`.
+    /// A number in `least..end`.
     pub fn between(&mut self, least: u64, end: u64) -> u64 {
         least + self.below(end.saturating_sub(least))
     }
 
-    /// True so many times of a thousand.
+    /// True with a probability of `chance` in 1,000.
     pub fn per_mille(&mut self, chance: u64) -> bool {
         self.below(1_000) < chance
     }
 
-    /// One of them, if there are any.
+    /// A random element, or `None` if the slice is empty.
     pub fn pick<'a, T>(&mut self, all: &'a [T]) -> Option<&'a T> {
         let index = usize::try_from(self.below(all.len() as u64)).unwrap_or(0);
         all.get(index)
@@ -57,7 +57,7 @@ impl Random {
         if self.per_mille(20) { half * self.between(2, 10) } else { half }
     }
 
-    /// 16 bytes.
+    /// 16 random bytes.
     pub fn bytes(&mut self) -> [u8; 16] {
         let (high, low) = (self.draw(), self.draw());
         ((u128::from(high) << 64) | u128::from(low)).to_be_bytes()

@@ -1,4 +1,4 @@
-//! A smaller run that still fails.
+//! Shrinks a failing run to a smaller one that still fails.
 
 use crate::faults::Fault;
 use crate::plan::Plan;
@@ -13,7 +13,8 @@ pub fn shrink_plan(plan: &Plan, tries: usize, fails: impl Fn(&Plan) -> bool) -> 
     shrink_plan_with(plan, tries, redraw, fails)
 }
 
-/// The same for a plan that was changed after it was drawn. `redraw` makes such a plan for fewer machines.
+/// Like `shrink_plan`, for a plan that was changed after it was generated. `redraw` makes such a plan for fewer
+/// machines.
 pub fn shrink_plan_with(
     plan: &Plan,
     tries: usize,
@@ -49,8 +50,8 @@ fn shrink_list<T: Clone>(
     *list(plan) = kept;
 }
 
-/// Leaves out what is not needed for `fails` to hold: halves first, then ever smaller parts, until
-/// none of the rest can be left out, or `tries` runs were made.
+/// Removes the faults that are not needed for `fails` to hold. It tries halves first, then ever smaller parts, until
+/// nothing more can be removed or it has made `tries` runs.
 pub fn shrink(faults: &[Fault], tries: usize, fails: impl FnMut(&[Fault]) -> bool) -> Vec<Fault> {
     needed(faults, tries, fails)
 }

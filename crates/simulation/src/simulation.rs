@@ -1,4 +1,4 @@
-//! A run: machines, network and clients on one agenda, in one thread.
+//! A run: machines, network and clients share one event queue and one thread.
 
 mod phases;
 mod recovery;
@@ -33,55 +33,55 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use strike::SlowJoin;
 use verification::Verification;
 
-/// How often all that the brokers keep is looked at.
+/// How often all logs and resources of the brokers are checked.
 const SWEEP_EVERY: Micros = 15 * SECOND;
-/// How often the ends of all replicas of a cluster are looked at. They are also looked at after each change of the metadata and
-/// each fetch, and before a broker is ended.
+/// How often the end offsets of all replicas in a cluster are checked. They are also checked after each metadata change
+/// and each fetch, and before a broker is ended.
 const SURVEY_EVERY: Micros = 250 * MS;
 /// How many sweeps pass from one comparison of the replicas to the next.
 const SWEEPS_PER_COMPARISON: u32 = 4;
-/// How long after something was wrong answers may still be kept away by it: a machine starts, a
-/// connection comes about, what has piled up is worked off.
+/// How long a fault may still delay responses after it has ended, while a machine starts, connections reopen and
+/// backlogs drain.
 const AFTERMATH: Micros = 3 * SECOND;
 /// How long a cluster needs to elect a controller, and then leaders of partitions.
 const ELECTIONS: Micros = 5 * SECOND;
 /// How long a broker is down at most.
 const LONGEST_DOWN: Micros = 4 * SECOND;
-/// The last number of the address from which machines connect.
+/// The last octet of the IP address from which machines connect.
 pub(crate) const PEER_OF_MACHINES: u8 = 250;
 
 /// The name under which a run counts the different records that users' programs have written or read.
 pub(crate) const PROGRAM_RECORDS: &str = "records of programs";
 
-/// Something that happens.
+/// An event in the simulation's queue.
 #[derive(Debug)]
 enum Event {
-    /// On a machine.
+    /// A machine's timer fires.
     Alarm(MachineId, Alarm),
-    /// On a connection.
+    /// Something arrives on a connection.
     Arrival(Arrival),
     /// A client has asked to be woken.
     Wake(ClientId, Micros),
-    /// A fault of the plan, by its place.
+    /// A fault begins. The number is its index in the plan.
     Fault(usize),
     /// A machine's full disk has room again.
     DiskHasRoom(MachineId),
-    /// A machine's planned end has not come, since nothing was written.
+    /// A planned crash is overdue, because the machine has not reached its disk operation.
     DoomIsDue(MachineId),
     /// A machine is replaced.
     Replace {
-        /// Which one.
+        /// The machine.
         machine: MachineId,
         /// Decides the fate of unsynced data.
         seed: u64,
     },
-    /// It is looked whether this part of the run is over.
+    /// Checks whether the current phase is over.
     Look,
-    /// All that the brokers keep is looked at.
+    /// Checks all logs and resources of the brokers.
     Sweep,
-    /// The ends of all replicas are looked at.
+    /// Checks the end offsets of all replicas.
     Survey,
-    /// A restart reaches a machine, which is down for so long.
+    /// A rolling restart reaches a machine, with this downtime.
     Roll(MachineId, Micros),
 }
 
@@ -90,9 +90,9 @@ enum Event {
 pub struct Outcome {
     /// The seed.
     pub seed: u64,
-    /// A number that differs where two runs did.
+    /// A hash of all events, which differs between different runs.
     pub hash: u64,
-    /// Events.
+    /// The number of events.
     pub events: u64,
     /// Virtual time that has passed.
     pub time: Micros,
@@ -109,42 +109,42 @@ pub struct Outcome {
 /// The rule that a run breaks if it does not end.
 pub(crate) const TIME_PASSES: &str = "time passes";
 
-/// After so many events at one instant a run counts as one that does not end.
+/// After this many events at one instant, a run counts as an endless loop.
 const EVENTS_AT_ONCE_MAX: u32 = 1_000_000;
 
-/// A run under way.
+/// A run in progress.
 pub struct Simulation {
     plan: Plan,
     agenda: Agenda<Event>,
     machines: Vec<Machine>,
     network: Network,
     clients: Vec<Box<dyn Client>>,
-    /// For which time each client's wake was put on the agenda.
+    /// The time of each client's scheduled wake-up.
     wakes: Vec<Option<Micros>>,
     oracle: Oracle,
     trace: Trace,
     random: Random,
     phase: Phase,
-    /// When the phase has to be over.
+    /// The deadline of the current phase.
     settles: Settles,
-    /// Clients may work until then, also when the faults are over.
+    /// Clients may work until this time, even after the faults are over.
     work_until: Micros,
-    /// How long after something was wrong answers may still be kept away by it.
+    /// How long a fault may still delay responses after it has ended.
     aftermath: Micros,
     happened: Vec<Fault>,
     verification: Verification,
     arrivals: Vec<Arrival>,
-    /// How often all that the brokers keep was looked at.
+    /// The number of sweeps so far.
     sweeps: u32,
     /// The machine that has lost committed records, until the cluster has recovered from that.
     impaired: Option<MachineId>,
     /// The machines that stay away while the others are healed.
     away: Vec<MachineId>,
-    /// Since when they do.
+    /// The time since which the machines in `away` have been away.
     away_since: Micros,
     /// The fault that waits for a follower to join an in-sync set.
     slow_join: Option<SlowJoin>,
-    /// How many replicas the offsets topic is to have.
+    /// The configured replication factor of the offsets topic.
     offsets_replicas: usize,
 }
 
@@ -161,7 +161,7 @@ impl Simulation {
             agenda.at(SURVEY_EVERY, Event::Survey);
             oracle.set_hazard(cluster.hazard);
             oracle.note_settings(&plan);
-            // A broker that is silent is missed only after its session.
+            // The controller notices a silent broker only after its session timeout.
             aftermath += cluster.session + ELECTIONS;
             oracle.trouble(aftermath);
         }
@@ -491,7 +491,7 @@ impl Simulation {
                     self.arrivals.push(arrival);
                 }
                 Wish::Send(pipe, bytes) => {
-                    // An idle connection meets a power cut only now, however long ago that was.
+                    // An idle connection discovers a power cut only now, however long ago it happened.
                     if self.network.has_vanished(pipe, Side::Client) {
                         self.oracle.note_delay(now + SILENCE_MAX);
                     }
@@ -518,7 +518,7 @@ impl Simulation {
         }
     }
 
-    /// Puts what the network announced on the agenda.
+    /// Schedules the network's pending arrivals.
     fn post(&mut self) {
         for arrival in self.arrivals.drain(..) {
             self.agenda.at(arrival.at, Event::Arrival(arrival));
@@ -533,7 +533,7 @@ impl Simulation {
         }
     }
 
-    /// Does what a machine asked for.
+    /// Carries out the effects of a machine's step.
     fn react(&mut self, id: MachineId, reaction: Reaction, now: Micros) {
         if self.oracle.is_cluster() {
             self.note_metadata(id, now);
@@ -573,7 +573,7 @@ impl Simulation {
             match output {
                 Output::Send(pipe, bytes) => {
                     let from = self.side(pipe, id);
-                    // As for a client. A broker may have needed nothing of that machine since its power cut.
+                    // Like a client, a broker may discover a peer's power cut only now, if the connection was idle.
                     if self.network.has_vanished(pipe, from)
                         && let Some(process) =
                             self.machines.get_mut(id.0).and_then(Machine::process)
@@ -614,10 +614,11 @@ impl Simulation {
             {
                 self.oracle.violated("a broker goes on while its disk works", why);
             }
-            // Also one that came late: in a start, or at an operation that took its time.
+            // Extend the fault period, because a crash may come late: during a startup, or at a much later disk
+            // operation.
             self.oracle.trouble(now + LONGEST_DOWN + self.aftermath);
             if let Some(machine) = self.machines.get(id.0) {
-                // Two runs that tell the same and keep something else are not the same.
+                // Hash the disk too, because two runs with the same messages may store different data.
                 self.trace.event(now, KIND_DISK, machine.disk().fingerprint());
             }
             self.verify_files(id);
@@ -626,7 +627,7 @@ impl Simulation {
         self.post();
     }
 
-    /// Looks at all that the brokers keep.
+    /// Checks all logs and resources of the brokers.
     fn sweep(&mut self, now: Micros) {
         let oracle = &self.oracle;
         let rotten =
@@ -648,7 +649,7 @@ impl Simulation {
         }
     }
 
-    /// A broker must not call damaged what nobody has damaged.
+    /// Checks a broker's event. A broker must not report damage that no fault has caused.
     fn judge(&mut self, id: MachineId, fact: &Fact) {
         match fact {
             Fact::TransactionFenced { .. } => self.oracle.count("transactions fenced"),
@@ -686,7 +687,7 @@ impl Simulation {
         }
     }
 
-    /// A broker's connections are gone with it.
+    /// Ends the connections of a broker process that has ended.
     fn cut_off(&mut self, id: MachineId, end: End, now: Micros) {
         match end {
             End::PowerCut { .. } => self.network.darken(id),
@@ -726,7 +727,7 @@ pub(crate) fn panic_words(panic: &(dyn Any + Send)) -> &str {
     words.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("without a word")
 }
 
-/// Tells events of one machine from those of another, in the hash of a run.
+/// Distinguishes the events of different machines in the hash of a run.
 fn of_machine(id: MachineId) -> u64 {
     (id.0 as u64).rotate_right(8)
 }

@@ -1,4 +1,4 @@
-//! The events of a run: as a hash that tells two runs apart, and in words on request.
+//! Records the events of a run as a hash that distinguishes runs, and optionally as text.
 
 use crate::agenda::Micros;
 use crate::network::MachineId;
@@ -17,7 +17,7 @@ pub(crate) const KIND_WAKE: u64 = 3;
 pub(crate) const KIND_FAULT: u64 = 4;
 pub(crate) const KIND_DISK: u64 = 5;
 
-/// The hash of all events so far, and the last of them in words.
+/// The hash of all events so far, and the text of the latest ones.
 #[derive(Debug, Default)]
 pub struct Trace {
     hash: u64,
@@ -26,7 +26,7 @@ pub struct Trace {
     lines: VecDeque<String>,
     /// Whether each line is printed as it comes.
     follow: bool,
-    /// Events that concern only other machines are left out of the words.
+    /// If set, the text omits events that concern only other machines.
     only: Option<MachineId>,
     /// Every event, if the run is to be compared with another.
     recorded: Option<Vec<Recorded>>,
@@ -57,17 +57,17 @@ impl fmt::Display for Recorded {
 }
 
 impl Trace {
-    /// Keeps words as well, which costs time.
+    /// A trace that also keeps text, which is slower.
     pub fn in_words() -> Self {
         Self { in_words: true, ..Self::default() }
     }
 
-    /// Keeps words, and gives all of them to standard error as they come.
+    /// A trace that keeps text, and prints each line to standard error at once.
     pub fn followed() -> Self {
         Self { in_words: true, follow: true, ..Self::default() }
     }
 
-    /// Leaves events out of the words that concern only other machines.
+    /// Omits from the text the events that concern only other machines.
     #[must_use]
     pub fn of_machine(self, machine: MachineId) -> Self {
         Self { only: Some(machine), ..self }
@@ -79,8 +79,8 @@ impl Trace {
         Self { recorded: Some(Vec::new()), ..self }
     }
 
-    /// The first event in which two [recorded](Trace::recorded) runs differ, in words for each of them. Of other runs it
-    /// can name only the hashes.
+    /// Describes the first event in which two [recorded](Trace::recorded) runs differ, once for each run. For
+    /// unrecorded runs it gives only the hashes.
     pub fn first_difference(&self, other: &Self) -> Option<[String; 2]> {
         let pairs = self.recorded.iter().flatten().zip(other.recorded.iter().flatten());
         let same = pairs.take_while(|(one, other)| one == other).count();
@@ -91,14 +91,14 @@ impl Trace {
         (self.hash != other.hash).then(|| [self, other].map(describe))
     }
 
-    /// Says what happens on a machine, if anybody listens to that one.
+    /// Logs a line about a machine, if text is enabled for that machine.
     pub fn say_of(&mut self, machine: MachineId, at: Micros, words: impl FnOnce() -> String) {
         if self.only.is_none_or(|only| only == machine) {
             self.say(at, || format!("{}: {}", machine.host(), words()));
         }
     }
 
-    /// An event: of which kind, and what tells it from others of its kind.
+    /// Adds an event to the hash. `detail` distinguishes it from others of its kind.
     pub fn event(&mut self, at: Micros, kind: u64, detail: u64) {
         self.events += 1;
         self.hash = SplitMix64::mix(self.hash ^ at)
@@ -125,7 +125,7 @@ impl Trace {
         }
     }
 
-    /// Says what happens, if anybody listens.
+    /// Logs a line, if text is enabled.
     pub fn say(&mut self, at: Micros, words: impl FnOnce() -> String) {
         if !self.in_words {
             return;
@@ -141,7 +141,7 @@ impl Trace {
         self.lines.push_back(line);
     }
 
-    /// A number that differs where two runs did.
+    /// A hash of all events, which differs between different runs.
     pub fn hash(&self) -> u64 {
         self.hash
     }
@@ -151,7 +151,7 @@ impl Trace {
         self.events
     }
 
-    /// The last lines, if words were kept.
+    /// The last lines, if text is enabled.
     pub fn lines(&self) -> impl Iterator<Item = &str> {
         self.lines.iter().map(String::as_str)
     }

@@ -31,7 +31,7 @@ async fn source(bootstrap: String) -> ProgramResult {
     Ok(producer.close(Duration::from_secs(300)).await?)
 }
 
-/// Changes the protocol while the copiers run.
+/// Changes `transaction.version` while the copiers run.
 async fn operator(bootstrap: String) -> ProgramResult {
     let admin = AdminClient::new(ClientConfig::new(parse_bootstrap(&bootstrap)?));
     for (level, upgrade_type) in [(0, UpgradeType::SafeDowngrade), (2, UpgradeType::Upgrade)] {
@@ -90,7 +90,7 @@ async fn audit(bootstrap: String) -> ProgramResult {
     let mut next: Vec<i32> = (0..PARTITIONS).collect();
     loop {
         let is_complete = next.iter().all(|number| *number >= RECORDS);
-        // A duplicate may still come behind the last record.
+        // A duplicate may still follow the last record.
         let patience = Duration::from_secs(if is_complete { 5 } else { 120 });
         let record = match timeout(patience, output.poll_one()).await {
             Ok(record) => record?,

@@ -1,5 +1,5 @@
-//! A small order service under faults, as a user tests it. `docs/rust/simulating-your-application.md` shows these parts; the last
-//! test keeps both the same.
+//! A small order service under faults, as a user would test it. `docs/rust/simulating-your-application.md` quotes this
+//! code, and the last test checks that they match.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
@@ -95,7 +95,7 @@ fn the_page_shows_these_parts() {
     let page =
         concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rust/simulating-your-application.md");
     let page = std::fs::read_to_string(page).unwrap();
-    // The page lets the reader's test fail.
+    // The guide omits `should_panic`, so that the reader's test fails.
     let source =
         include_str!("order_service.rs").replace("#[should_panic = \"never billed\"]\n", "");
     let blocks: Vec<_> = page.split("```rust\n").skip(1).collect();

@@ -20,8 +20,8 @@ fn topic_with(configs: &[(&str, &str)]) -> NewTopic {
     NewTopic { configs: configs.collect(), ..NewTopic::default() }
 }
 
-/// Creates a topic, and writes a record each second. Each has a new producer, which knows nothing of a loss. While a record
-/// is overdue, the program asks for an election.
+/// Creates a topic, and writes a record each second. Each record uses a new producer, which is unaffected by earlier
+/// losses. While a record is overdue, the program requests an election.
 fn write(cluster: Cluster, topic: NewTopic, count: u32, election: ElectionType) -> Report {
     cluster.without_comparison().run(move |scenario| {
         let topics = [("t".to_owned(), topic.clone())].into();

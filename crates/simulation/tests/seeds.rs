@@ -1,6 +1,5 @@
-//! What a seed promises: the same run each time, and a sound broker that breaks no rule. Whole
-//! ranges of seeds are run by `cargo xtask simulate`, and so are those that once found a bug. Here
-//! are a few short ones.
+//! Checks that a seed gives the same run each time, and that the broker breaks no rule. These are a few short runs.
+//! `cargo xtask simulate` runs whole ranges of seeds, and the seeds that once found a bug.
 
 #![allow(clippy::expect_used, reason = "helpers of tests")]
 
@@ -17,7 +16,7 @@ fn short(seed: u64) -> Plan {
     Plan::draw_with_machines(seed, 1).expect("a plan").shortened(8)
 }
 
-/// The same with three machines that replicate every partition.
+/// Like `short`, with three machines.
 fn short_cluster(seed: u64) -> Plan {
     Plan::draw_with_machines(seed, 3).expect("a plan").shortened(8)
 }
@@ -63,7 +62,7 @@ fn without_faults_no_rule_is_broken_and_the_broker_lives_on() {
         let outcome = run(short(seed).with_faults(Vec::new()));
         assert_eq!(outcome.violations, []);
         assert_eq!(outcome.faults, []);
-        // One life, and another one after the clean stop at the end; each end counts as well.
+        // The first start, the clean stop at the end, and the restart each count once.
         assert_eq!(outcome.lives, 3, "seed {seed}");
     }
 }
@@ -75,7 +74,7 @@ fn three_machines_keep_the_same_records_and_nobody_is_missed() {
         assert_eq!(outcome.violations, []);
         assert!(outcome.tally.acknowledged > 0, "seed {seed} did something");
         assert!(outcome.tally.committed > 0, "seed {seed} did something");
-        // Two lives of each, as above.
+        // Each machine starts, stops and restarts, as above.
         assert_eq!(outcome.lives, 9, "seed {seed}");
     }
 }

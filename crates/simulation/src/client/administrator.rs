@@ -31,23 +31,23 @@ use headwater_protocol::messages::metadata::{MetadataRequest, MetadataResponse};
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, TopicId};
 
-/// How long a command may take, in ms, as the broker is told.
+/// The `timeout_ms` of admin requests.
 pub(super) const TIMEOUT_MS: i32 = 5_000;
 /// How long to wait after something has failed, in ms.
 const RETRY_MS: u64 = 300;
-/// What IncrementalAlterConfigs calls a topic.
+/// The resource type of a topic in IncrementalAlterConfigs.
 const RESOURCE_TOPIC: i8 = 2;
 
-/// How an administrator works.
+/// The settings of an administrator.
 #[derive(Clone, Debug)]
 pub struct AdminPlan {
-    /// Topics of each kind.
+    /// The number of topics of each kind.
     pub topics: Vec<(TopicKind, u32)>,
     /// Mean wait between two changes, in ms.
     pub every_ms: u64,
-    /// The log folders between which replicas are moved.
+    /// The log directories between which replicas are moved.
     pub folders: Vec<String>,
-    /// Bytes of a segment, about.
+    /// The approximate segment size in bytes.
     pub segment_bytes: u64,
 }
 
@@ -57,18 +57,18 @@ pub struct Administrator {
     plan: AdminPlan,
     /// `None` with one machine.
     hazard: Option<Hazard>,
-    /// Topics that have to be there, by name.
+    /// The names of the topics that must exist.
     wanted: Vec<String>,
-    /// Topics whose deletion was asked for and not confirmed.
+    /// Topics whose deletion was requested but not yet confirmed.
     unwanted: Vec<String>,
     under_way: Option<Task>,
-    /// What of the cluster has to be looked at before the next change.
+    /// Whether metadata must be fetched before the next change.
     look: bool,
     winding_down: bool,
     next_change_at: u64,
 }
 
-/// What it does.
+/// One request of the administrator.
 #[derive(Clone, Debug)]
 enum Task {
     Look,
@@ -99,7 +99,7 @@ impl Administrator {
         }
     }
 
-    /// The same for a cluster, whose topics have to survive a hazard.
+    /// Sets the hazard that the topics of a cluster must survive.
     pub(crate) fn with_hazard(self, hazard: Option<Hazard>) -> Self {
         Self { hazard, ..self }
     }
@@ -150,7 +150,7 @@ impl Administrator {
                 if !self.unwanted.contains(name) {
                     self.unwanted.push(name.clone());
                 }
-                // In a cluster a request that has timed out may arrive when the name belongs to the next topic.
+                // In a cluster, delete by id, because a timed-out request may arrive after the topic was recreated.
                 let id = desk.oracle.going(name).filter(|_| desk.oracle.is_cluster());
                 let topics = vec![DeleteTopicState {
                     name: id.is_none().then(|| Str::from(name.as_str())),
@@ -277,7 +277,7 @@ impl Administrator {
         self.look = false;
         for topic in &response.topics {
             let Some(name) = &topic.name else { continue };
-            // Another broker than the one that has confirmed the deletion may have older metadata.
+            // This broker may have older metadata than the one that confirmed the deletion.
             let is_old = desk.oracle.is_cluster() && !is_in_newest_metadata(topic.topic_id, desk);
             if desk.oracle.is_deleted(topic.topic_id) && !is_old {
                 let what = format!("{name} {}", topic.topic_id);
@@ -342,7 +342,7 @@ impl Administrator {
                 let Some(response) = desk.read::<DeleteRecordsResponse>(answer) else { return };
                 let partition = response.topics.first().and_then(|topic| topic.partitions.first());
                 let code = partition.map_or(-1, |partition| partition.error_code);
-                // It may have been damaged or moved, or trimmed by its retention meanwhile.
+                // The partition may have been damaged, moved or trimmed by retention meanwhile.
                 let may = [ErrorCode::KafkaStorageError, ErrorCode::OffsetOutOfRange];
                 expect(ErrorCode::from_code(code), &may, "DeleteRecords", desk);
                 if let Some(partition) = partition.filter(|partition| partition.error_code == 0) {
@@ -357,7 +357,7 @@ impl Administrator {
                 self.look = true;
                 let Some(response) = desk.read::<CreatePartitionsResponse>(answer) else { return };
                 let code = response.results.first().map_or(-1, |topic| topic.error_code);
-                // The last try may have been carried out.
+                // The previous attempt may have succeeded.
                 let may = [ErrorCode::InvalidPartitions];
                 expect(ErrorCode::from_code(code), &may, "CreatePartitions", desk);
             }
@@ -426,7 +426,8 @@ pub(super) fn creation(
     }
 }
 
-/// A command may fail for want of time, of a controller, or of what `may` names, and not otherwise.
+/// Reports a violation if a command fails for any reason other than a timeout, a missing controller, throttling or an
+/// error in `may`.
 pub(super) fn expect(
     code: Option<ErrorCode>,
     may: &[ErrorCode],
@@ -439,7 +440,7 @@ pub(super) fn expect(
         ErrorCode::NotController,
         ErrorCode::ThrottlingQuotaExceeded,
     ];
-    // The broker that was asked may not have heard yet what the last one has answered.
+    // This broker may not know yet of a change that another broker has confirmed.
     let soon = [
         ErrorCode::NotLeaderOrFollower,
         ErrorCode::UnknownTopicOrPartition,
@@ -480,7 +481,7 @@ fn trim(key: Key, below: i64, desk: &mut Desk<'_>) -> bool {
     let place = desk.oracle.partitions().find(|place| place.key == key).cloned();
     let Some(place) = place else { return false };
     desk.turn_to_leader(&place);
-    // From now on they may be gone, whatever is answered.
+    // From now on the records may be gone, regardless of the response.
     desk.oracle.trimmed(key, below);
     let request = DeleteRecordsRequest {
         topics: vec![DeleteRecordsTopic {
@@ -536,7 +537,7 @@ impl Workload for Administrator {
 
     fn failed(&mut self, _: u64, desk: &mut Desk<'_>) {
         if let Some(task) = self.under_way.take() {
-            // Nobody knows what came of it.
+            // The outcome is unknown, so check the metadata.
             self.look |= matches!(task, Task::Create(_) | Task::Grow);
         }
         desk.wake_after_ms(RETRY_MS);

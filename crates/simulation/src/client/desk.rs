@@ -1,4 +1,4 @@
-//! What a workload has before it: the time, chance, its connection, and what all may know.
+//! The context of a workload: the time, randomness, its connections and the oracle.
 
 use super::single::Sessions;
 use crate::agenda::{MS, Micros};
@@ -10,30 +10,29 @@ use headwater_protocol::wire::Reader;
 use headwater_protocol::{Message, Request};
 use headwater_types::TopicId;
 
-/// How long an answer may take, in ms, as far as a client waits; longer than any request asks the
-/// broker to wait.
+/// The client's request timeout, in ms. It is longer than any wait that a request asks of the broker.
 const REQUEST_TIMEOUT_MS: u64 = 7_000;
 
-/// What a client is there for, and so when it has to be done.
+/// A client's role, which determines when it must finish.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It changes something, and brings that to an end when it is told to wind down.
+    /// The client changes the cluster's state, and finishes its work when it winds down.
     Changes,
-    /// It follows what is written, for ever.
+    /// The client keeps reading new records, and never finishes.
     Follows,
     /// It reads everything once, at the end.
     ReadsAll,
 }
 
-/// What a client does with its connection. Requests carry numbers by which their answers are known.
+/// The behaviour of a client. Each request carries a token that identifies its response.
 pub trait Workload {
-    /// A short word.
+    /// A short name.
     fn name(&self) -> String;
 
-    /// What it is there for.
+    /// The workload's role.
     fn role(&self) -> Role;
 
-    /// A connection is there, and its versions are known.
+    /// Called when a connection is established and its API versions are known.
     fn ready(&mut self, desk: &mut Desk<'_>);
 
     /// A request was answered.
@@ -42,27 +41,27 @@ pub trait Workload {
     /// A request will never be answered; it may have been carried out.
     fn failed(&mut self, token: u64, desk: &mut Desk<'_>);
 
-    /// The time that it asked for has come.
+    /// Called at the requested wake-up time.
     fn wake(&mut self, desk: &mut Desk<'_>);
 
-    /// Nothing new is to be begun.
+    /// Stops starting new work.
     fn wind_down(&mut self);
 
-    /// Whether it has nothing left to do: what is missing, if it has.
+    /// Whether the workload has nothing left to do.
     fn is_done(&self) -> bool {
         self.missing().is_none()
     }
 
-    /// What it still waits for; `None` when all is done.
+    /// Describes the unfinished work, or returns `None` when all is done.
     fn missing(&self) -> Option<String>;
 }
 
-/// What a workload acts with.
+/// The context in which a workload runs.
 pub struct Desk<'a> {
     now: Micros,
-    /// Chance.
+    /// The random number generator.
     pub random: &'a mut Random,
-    /// What is known from outside.
+    /// The oracle, which observes and checks the whole run.
     pub oracle: &'a mut Oracle,
     sessions: &'a mut Sessions,
     /// Where requests go now.
@@ -81,18 +80,18 @@ impl<'a> Desk<'a> {
         Self { now, random, oracle, sessions, to, wake_at: None }
     }
 
-    /// What follows goes to a machine; a connection to it comes about if there is none.
+    /// Directs the following requests to a machine, and connects to it if necessary.
     pub fn turn_to(&mut self, machine: MachineId) {
         self.to = machine;
         self.sessions.want(machine, self.now);
     }
 
-    /// What follows goes to whichever machine the client likes best.
+    /// Directs the following requests to the client's default machine.
     pub fn turn_home(&mut self) {
         self.turn_to(self.sessions.home());
     }
 
-    /// What follows goes to the leader of a partition, if it has one.
+    /// Directs the following requests to a partition's leader, or to the default machine if there is no leader.
     pub fn turn_to_leader(&mut self, place: &Partition) {
         match self.oracle.leader(place.id, place.index) {
             Some(leader) => self.turn_to(leader),
@@ -100,7 +99,8 @@ impl<'a> Desk<'a> {
         }
     }
 
-    /// The same for a topic that the oracle does not follow. Returns `None` if the partition has no leader.
+    /// Like `turn_to_leader`, for a topic that the oracle does not track. Returns `None` if the partition has no
+    /// leader.
     pub(super) fn turn_to_leader_of(&mut self, topic: &str, partition: i32) -> Option<()> {
         let id = self.oracle.image().and_then(|image| image.topic_id(topic));
         self.turn_to(self.oracle.leader(id.unwrap_or(TopicId::ZERO), partition)?);
@@ -118,12 +118,12 @@ impl<'a> Desk<'a> {
         self.wake_at
     }
 
-    /// What time it is.
+    /// The current time.
     pub fn now(&self) -> Micros {
         self.now
     }
 
-    /// Asks to be woken in so many ms, or before.
+    /// Requests a wake-up in at most `ms` milliseconds.
     pub fn wake_after_ms(&mut self, ms: u64) {
         let at = self.now.saturating_add(ms.saturating_mul(MS));
         self.wake_at = Some(self.wake_at.map_or(at, |known| known.min(at)));
@@ -134,7 +134,7 @@ impl<'a> Desk<'a> {
         self.sessions.connection(self.to)?.version::<R>().ok()
     }
 
-    /// Sends a request; false where that cannot be done now.
+    /// Sends a request. Returns false if it cannot be sent now.
     pub fn send<R: Request>(&mut self, request: &R, version: i16, token: u64) -> bool {
         let Some(connection) = self.sessions.connection(self.to) else { return false };
         let options = SendOptions { version, timeout_ms: REQUEST_TIMEOUT_MS };
@@ -149,13 +149,13 @@ impl<'a> Desk<'a> {
         }
     }
 
-    /// Sends a request that is never answered; false where that cannot be done now.
+    /// Sends a request that gets no response. Returns false if it cannot be sent now.
     pub fn send_unanswered<R: Request>(&mut self, request: &R, version: i16) -> bool {
         let connection = self.sessions.connection(self.to);
         connection.is_some_and(|one| one.send_unanswered(request, version).is_ok())
     }
 
-    /// Reads an answer.
+    /// Decodes a response.
     pub fn read<M: Message>(&mut self, answer: Answer) -> Option<M> {
         let mut reader = Reader::new(answer.body);
         match M::decode(&mut reader, answer.version) {

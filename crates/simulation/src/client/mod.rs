@@ -1,6 +1,6 @@
-//! Clients of two kinds. [`Single`] ones have one connection to each machine that they need and say each
-//! word themselves, so that they can say what no good client would. [`cores`] are the cores
-//! of the producer's and the consumer's crates, with as many connections as their shells open.
+//! There are two kinds of clients. A [`Single`] client has one connection to each machine that it needs and builds raw
+//! requests, so it can send what no well-behaved client would. [`cores`] runs the cores of the producer and consumer
+//! crates, with as many connections as their shells open.
 
 mod administrator;
 mod bank;
@@ -34,51 +34,51 @@ use crate::oracle::Oracle;
 use bytes::Bytes;
 use headwater_client::core::ConnectionError;
 
-/// How long a connection may take to come about.
+/// The connect timeout.
 const CONNECT_TIME_MAX: Micros = 10 * SECOND;
 
 /// How long a client waits before it connects again.
 const BACKOFF: Micros = 50 * MS;
 
-/// What a client asks of the network.
+/// A network action that a client requests.
 #[derive(Debug)]
 pub enum Wish {
-    /// A connection to a broker; its name goes to [`Client::connecting`] at once.
+    /// Connects to a broker. The connection's id is passed to [`Client::connecting`] at once.
     Connect(MachineId),
-    /// Bytes for the machine.
+    /// Sends bytes on a connection.
     Send(PipeId, Bytes),
-    /// The connection is of no use any more.
+    /// Closes a connection.
     Close(PipeId),
 }
 
-/// A client as the simulation sees it: it is told what its connections bring and how late it is, and
-/// says what it wants of the network.
+/// The simulation's interface to a client. The client receives connection events and the time, and returns network
+/// actions.
 pub trait Client {
-    /// A short word.
+    /// A short name.
     fn name(&self) -> String;
 
-    /// What it is there for.
+    /// The client's role.
     fn role(&self) -> Role;
 
-    /// What it still waits for; `None` when all is done.
+    /// Describes the unfinished work, or returns `None` when all is done.
     fn missing(&self) -> Option<String>;
 
-    /// No more new work: what is under way is brought to an end.
+    /// Stops starting new work, and finishes the work in progress.
     fn wind_down(&mut self);
 
     /// When it has to be woken next.
     fn wakes_at(&self) -> Option<Micros>;
 
-    /// Time has passed.
+    /// Handles the timers that are due.
     fn wake(&mut self, now: Micros, oracle: &mut Oracle) -> Vec<Wish>;
 
-    /// The connection that was wished for first, of those without a name, is under way.
+    /// Assigns `pipe` to the oldest requested connection that has no id yet.
     fn connecting(&mut self, pipe: PipeId, now: Micros);
 
     /// The machine has accepted the connection.
     fn connected(&mut self, pipe: PipeId, now: Micros, oracle: &mut Oracle) -> Vec<Wish>;
 
-    /// Bytes came.
+    /// Handles received bytes.
     fn receive(
         &mut self,
         pipe: PipeId,
@@ -87,17 +87,17 @@ pub trait Client {
         oracle: &mut Oracle,
     ) -> Vec<Wish>;
 
-    /// The connection is gone, or did not come about.
+    /// Handles a connection that was closed or could not be established.
     fn closed(&mut self, pipe: PipeId, now: Micros, oracle: &mut Oracle) -> Vec<Wish>;
 }
 
-/// What a connection has to say to the network, in one piece.
+/// Concatenates a connection's pending output.
 fn bytes_of(output: Vec<Bytes>) -> Option<Bytes> {
     (!output.is_empty()).then(|| output.concat().into())
 }
 
-/// A connection may end because a broker or the network did, and not for what came over it. `machine` is its other end, if
-/// the client knows that.
+/// Checks why a connection ended. A broker or network fault may end it, but a malformed response must not. `machine` is
+/// the peer, if the client knows it.
 fn judge_end(
     error: &ConnectionError,
     machine: Option<MachineId>,

@@ -10,7 +10,7 @@ use headwater_protocol::messages::init_producer_id::{
 /// Pause between two requests, in ms.
 const RETRY_MS: u64 = 100;
 
-/// The newcomer.
+/// A client that only requests a producer id.
 #[derive(Debug, Default)]
 pub struct Newcomer {
     waits: bool,

@@ -1,5 +1,5 @@
-//! The operator of a cluster. It carries out those faults of the plan that are requests: elections, reassignments,
-//! their cancellation, and changes of the voters. It sends each request once, but insists on giving a vote back.
+//! The operator of a cluster. It carries out the planned faults that are requests: elections, reassignments, their
+//! cancellation, and voter changes. It sends each request once, but retries until a removed voter is added back.
 
 use super::administrator::{TIMEOUT_MS, ask, draw_replica_count, expect};
 use super::desk::{Desk, Role, Workload};
@@ -25,19 +25,19 @@ use headwater_protocol::messages::remove_raft_voter::{
 use headwater_types::{BrokerId, DirectoryId, ErrorCode};
 use std::collections::{BTreeMap, VecDeque};
 
-/// How often the operator looks whether an order is due, in ms.
+/// How often the operator checks whether a command is due, in ms.
 const LOOK_EVERY_MS: u64 = 100;
-/// How many of a thousand partitions a reassignment names.
+/// The share of partitions that a reassignment moves, per mille.
 const REASSIGNED_PER_MILLE: u64 = 250;
 
 /// The operator.
 #[derive(Debug)]
 pub struct Operator {
     hazard: Hazard,
-    /// In the order of their times.
+    /// The pending commands, sorted by time.
     orders: VecDeque<(Micros, Order)>,
     under_way: Option<Order>,
-    /// From then on all controllers are to vote again.
+    /// The time from which removed voters are added back.
     demoted_until: Micros,
 }
 
@@ -164,7 +164,7 @@ fn reassignment<'a>(
     }
 }
 
-/// All error codes in the answer to an order.
+/// All error codes in the response to a command.
 fn codes(order: Order, answer: Answer, desk: &mut Desk<'_>) -> Option<Vec<i16>> {
     Some(match order {
         Order::Elect { .. } => {
@@ -183,7 +183,7 @@ fn codes(order: Order, answer: Answer, desk: &mut Desk<'_>) -> Option<Vec<i16>> 
     })
 }
 
-/// The id of a node's metadata folder, by the newest metadata.
+/// The id of a node's metadata directory, according to the newest metadata.
 fn directory_of(node: BrokerId, desk: &Desk<'_>) -> DirectoryId {
     let member = desk.oracle.image().and_then(|image| image.member(node));
     member.map(|member| member.directory).unwrap_or_default()
@@ -209,7 +209,7 @@ impl Workload for Operator {
                 ErrorCode::EligibleLeadersNotAvailable,
             ],
             Order::Reassign { .. } | Order::Drain(_) => &[],
-            // The controller keeps a voter without which no majority lives.
+            // The controller rejects a removal that would leave no live majority.
             Order::Demote { .. } => &[ErrorCode::VoterNotFound, ErrorCode::InvalidRequest],
             // The node has returned with an empty disk meanwhile.
             Order::Promote(node, asked) if directory_of(node, desk) != asked => {
@@ -253,7 +253,7 @@ impl Workload for Operator {
         }
     }
 
-    /// It stays connected, because a request that has timed out may still take a vote away.
+    /// The operator stays connected, because a timed-out request may still remove a voter.
     fn is_done(&self) -> bool {
         false
     }

@@ -1,4 +1,4 @@
-//! Producers: idempotent ones that repeat until they are answered, and plain ones that do not.
+//! Producers: idempotent ones that retry until they get a response, and plain ones that never retry.
 
 use super::desk::{Desk, Role, Workload};
 use super::records::batch;
@@ -20,21 +20,22 @@ use headwater_protocol::wire::Records;
 use headwater_types::{ErrorCode, Offset, ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Batches that may be under way to one partition, as with Kafka's own producer.
+/// The maximum number of in-flight batches per partition, as in Kafka's producer.
 const IN_FLIGHT_MAX: usize = 5;
 /// How long the broker may wait for other replicas, or its disk, in ms.
 const ACK_TIMEOUT_MS: i32 = 5_000;
-/// How long an idempotent producer waits before it repeats, in ms.
+/// The retry backoff of an idempotent producer, in ms.
 const RETRY_MS: u64 = 100;
-/// How many of a thousand requests of a plain producer go to any broker: to a follower, or to a deposed leader.
+/// The share of a plain producer's requests, per mille, that go to an arbitrary broker, such as a follower or a deposed
+/// leader.
 const STRAY_PER_MILLE: u64 = 30;
-/// What records are stamped with at the beginning of a simulation.
+/// The record timestamp at the start of a simulation.
 const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 
-/// How a producer works.
+/// The settings of a producer.
 #[derive(Clone, Copy, Debug)]
 pub struct ProducerPlan {
-    /// Its number in the history.
+    /// The producer's process id in the history.
     pub process: Process,
     /// -1, 0 or 1; idempotent ones have -1.
     pub acks: i16,
@@ -42,9 +43,9 @@ pub struct ProducerPlan {
     pub idempotent: bool,
     /// Mean time between two batches.
     pub every: Micros,
-    /// Records of a batch, at most.
+    /// The maximum number of records in a batch.
     pub records_max: u64,
-    /// Partitions that it writes to at a time.
+    /// The number of partitions that the producer writes to at a time.
     pub targets: usize,
 }
 
@@ -54,14 +55,14 @@ pub struct Producer {
     plan: ProducerPlan,
     id: Option<(ProducerId, ProducerEpoch)>,
     asking_id: bool,
-    /// By a number of their own.
+    /// The target partitions, keyed by a running number.
     targets: BTreeMap<u64, Target>,
     next_target: u64,
-    /// The target and operation of each request that is under way.
+    /// The target and operation of each in-flight request.
     requests: BTreeMap<u64, (u64, OperationId)>,
     next_token: u64,
-    /// Partitions that were given up with the present id: begun anew there, its count would be taken
-    /// for a repeat of what it wrote before.
+    /// Partitions abandoned under the current producer id. If sequences restarted there, the broker would take new
+    /// batches for duplicates.
     left: BTreeSet<Key>,
     winding_down: bool,
     next_batch_at: Micros,
@@ -74,12 +75,12 @@ struct Target {
     next_sequence: i32,
     /// How many batches were made for it.
     batches: usize,
-    /// Not answered yet, in the order of their sequences.
+    /// The unacknowledged batches, in sequence order.
     queue: VecDeque<Batch>,
     in_flight: usize,
-    /// The leader that was sent to last.
+    /// The leader to which the last batch was sent.
     leader: Option<MachineId>,
-    /// Something has failed: nothing is sent before all that is under way is back.
+    /// Set after a failure. Nothing is sent until all in-flight requests have completed.
     holding: bool,
     resume_at: Micros,
     gone: bool,
@@ -87,7 +88,7 @@ struct Target {
 
 #[derive(Debug)]
 struct Batch {
-    /// Its place among the batches of its target.
+    /// The batch's index among the batches of its target.
     number: usize,
     operation: OperationId,
     first: u64,
@@ -114,7 +115,7 @@ impl Producer {
         }
     }
 
-    /// Whether all replicas have what it is told of.
+    /// Whether the producer uses `acks=all`.
     fn is_strong(&self) -> bool {
         self.plan.acks == -1
     }
@@ -140,7 +141,7 @@ impl Producer {
         self.targets.retain(|_, target| !(target.gone && target.in_flight == 0));
         let quiet = self.targets.values().all(|target| target.queue.is_empty());
         if quiet && desk.random.per_mille(20) {
-            // Goes on elsewhere. Sequences begin anew there, and so does the producer.
+            // Switch to other partitions. Sequences restart there, so request a new producer id.
             self.targets.clear();
             self.left.clear();
             self.id = None;
@@ -153,9 +154,9 @@ impl Producer {
         let known: Vec<u64> = self.targets.keys().copied().collect();
         let Some(index) = desk.random.pick(&known).copied() else { return };
         let Some(target) = self.targets.get_mut(&index) else { return };
-        // What comes behind damage that nobody has met yet cannot be read once somebody has.
+        // Records written after undetected damage become unreadable once the damage is detected.
         let weak = self.plan.acks != -1 || target.place.kind == TopicKind::Victim;
-        // A broker recognises the last five batches. One may time out while those behind it succeed.
+        // A broker deduplicates only the last five batches. One may time out while later ones succeed.
         let since_oldest = target.queue.front().map_or(0, |oldest| target.batches - oldest.number);
         if since_oldest >= IN_FLIGHT_MAX || target.gone {
             return;
@@ -213,7 +214,7 @@ impl Producer {
         self.next_target += 1;
     }
 
-    /// Sends what a target has not sent, in order.
+    /// Sends a target's unsent batches, in order.
     fn send(&mut self, index: u64, desk: &mut Desk<'_>) {
         if self.plan.idempotent && self.id.is_none() {
             return;
@@ -238,18 +239,18 @@ impl Producer {
             return;
         }
         if target.in_flight > 0 && target.leader != leader {
-            // Answers of two leaders would not come in the order of the batches.
+            // Responses from two leaders could arrive out of batch order.
             return;
         }
         target.leader = leader;
         target.holding = false;
-        // Only ids tell a topic from the one that had its name before.
+        // Only the topic id distinguishes a recreated topic from its predecessor.
         let version = match target.place.kind {
             TopicKind::Passing => best,
             _ => i16::try_from(desk.random.between(9, best as u64 + 1)).unwrap_or(best),
         };
-        // A broker accepts any batch of a producer that it does not know. If it refused the first one for want of
-        // replicas and took the second, it would refuse the first for good.
+        // Send the first batch alone. A broker accepts any sequence from an unknown producer. If it rejected the first
+        // batch for lack of replicas and accepted the second, it would reject the first forever.
         let is_unknown = self.plan.idempotent
             && desk.oracle.is_cluster()
             && target.queue.front().is_some_and(|oldest| oldest.number == 0);
@@ -265,7 +266,7 @@ impl Producer {
                 if !desk.send_unanswered(&request, version) {
                     return;
                 }
-                // It is gone; whether it arrives nobody will say.
+                // With `acks=0` no response follows, so the send is complete.
                 let Some(batch) = target.queue.remove(place) else { return };
                 let seen = vec![Seen::Sent(None); usize::try_from(batch.count).unwrap_or(0)];
                 desk.oracle.complete(batch.operation, Outcome::ok(seen));
@@ -282,7 +283,7 @@ impl Producer {
         }
     }
 
-    /// A batch was neither taken nor refused for good.
+    /// Handles a batch that was neither acknowledged nor permanently rejected.
     fn unknown(&mut self, index: u64, operation: OperationId, desk: &mut Desk<'_>) {
         let repeats = self.plan.idempotent;
         let Some(target) = self.targets.get_mut(&index) else { return };
@@ -368,7 +369,7 @@ impl Producer {
                 self.give_up(index, desk);
             }
             Some(ErrorCode::KafkaStorageError) if target.place.kind == TopicKind::Victim => {
-                // It may have been damaged for good.
+                // The partition may be permanently damaged.
                 self.give_up(index, desk);
             }
             Some(error)
@@ -376,7 +377,7 @@ impl Producer {
                     && desk.oracle.is_cluster()
                     && desk.oracle.is_flipped(target.place.key) =>
             {
-                // No replica can copy a damaged leader, so too few may be in sync for good.
+                // No follower can replicate from a damaged leader, so the ISR may stay too small forever.
                 self.give_up(index, desk);
             }
             Some(error) if is_retriable(error) => self.unknown(index, operation, desk),
@@ -388,7 +389,7 @@ impl Producer {
         }
     }
 
-    /// A target is of no use any more.
+    /// Abandons a target partition. Its pending batches end with an unknown outcome.
     fn give_up(&mut self, index: u64, desk: &mut Desk<'_>) {
         let Some(target) = self.targets.get_mut(&index) else { return };
         target.gone = true;
@@ -411,7 +412,8 @@ fn offset_of(nth: u64) -> i64 {
     i64::try_from(nth).unwrap_or(0)
 }
 
-/// Whether an id was given; it may be refused for want of time or of a controller, and not otherwise.
+/// Whether InitProducerId succeeded. Reports any error other than a timeout, a missing controller or a loading
+/// coordinator.
 fn is_expected(code: i16, desk: &mut Desk<'_>) -> bool {
     let may = [
         ErrorCode::RequestTimedOut,
@@ -429,7 +431,7 @@ fn is_expected(code: i16, desk: &mut Desk<'_>) -> bool {
     false
 }
 
-/// What a producer may meet without anybody's fault, and may try again.
+/// Whether a correct producer may get this error from a correct broker, and may retry.
 pub(super) fn is_retriable(error: ErrorCode) -> bool {
     matches!(
         error,

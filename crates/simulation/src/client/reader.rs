@@ -1,4 +1,4 @@
-//! Readers of partitions, from their beginning on.
+//! Clients that read partitions from the beginning.
 
 use super::desk::{Desk, Role, Workload};
 use super::records;
@@ -23,29 +23,30 @@ use std::collections::{BTreeMap, BTreeSet};
 const LOOK_EVERY_MS: u64 = 2_000;
 /// How long a reader waits after an error, in ms.
 const RETRY_MS: u64 = 200;
-/// How long a fetch waits for a record, in ms: much longer than a record that comes takes.
+/// The `max_wait_ms` of a fetch. It is much longer than the delivery of a new record takes.
 const MAX_WAIT_MS: i32 = 3_000;
-/// How many of a thousand looks make a reader begin again.
+/// The probability, per mille, that a reader restarts from the beginning when it checks for new partitions.
 const REREADS_PER_MILLE: u64 = 15;
 /// The first version of Fetch that names topics by their ids.
 const BY_ID_FROM: i16 = 13;
-/// Partitions in one request.
+/// The maximum number of partitions in one request.
 const PARTITIONS_MAX: usize = 8;
-/// ListOffsets' word for the beginning.
+/// The ListOffsets timestamp for the earliest offset.
 const EARLIEST: i64 = -2;
-/// ListOffsets' word for the end.
+/// The ListOffsets timestamp for the latest offset.
 const LATEST: i64 = -1;
-/// How many of a thousand fetches have a question for the end sent behind them on the same connection.
+/// The share of fetches, per mille, that are followed on the same connection by a ListOffsets request for the latest
+/// offset.
 const ENDS_PER_MILLE: u64 = 100;
 
-/// How a reader works.
+/// The settings of a reader.
 #[derive(Clone, Copy, Debug)]
 pub struct ReaderPlan {
-    /// Its number in the history.
+    /// The reader's process id in the history.
     pub process: Process,
-    /// Of so many thousand partitions it reads so many.
+    /// The share of all partitions that the reader reads, per mille.
     pub share_per_mille: u64,
-    /// Whether it reads everything once to its end and is done then.
+    /// Whether the reader reads everything once, and then stops.
     pub is_final: bool,
     /// Mean wait between two fetches, in ms.
     pub pause_ms: u64,
@@ -56,13 +57,13 @@ pub struct ReaderPlan {
 pub struct Reader {
     plan: ReaderPlan,
     places: BTreeMap<Key, Place>,
-    /// Which partitions it has decided about.
+    /// The partitions that the reader has already chosen or skipped.
     seen: BTreeSet<Key>,
-    /// The fetch under way, with its partitions.
+    /// The fetch in flight, with its partitions.
     fetching: Option<(OperationId, Vec<Key>)>,
     fetching_since: Micros,
     resetting: Option<Key>,
-    /// Where the next fetch begins among the places.
+    /// The partition with which the next fetch starts, round robin.
     turn: Key,
     next_look_ms: u64,
 }
@@ -71,12 +72,12 @@ pub struct Reader {
 struct Place {
     partition: Partition,
     position: i64,
-    /// How far it was committed when that was told last.
+    /// The high watermark in the last response.
     high_watermark: i64,
-    /// How far it has to be read at least. A new leader learns a little later how far it is committed.
+    /// The minimum offset that the reader must reach. A new leader's high watermark may lag for a short time.
     floor: i64,
     out_of_range: bool,
-    /// Whether it can be read no further, and why that is fine.
+    /// Whether the reader has given up on the partition after an error.
     over: bool,
 }
 
@@ -99,14 +100,14 @@ impl Reader {
         }
     }
 
-    /// Takes up partitions that have come.
+    /// Starts reading newly created partitions.
     fn look(&mut self, desk: &mut Desk<'_>) {
         let first = self.seen.is_empty();
         if self.plan.is_final && !first {
             return;
         }
         if self.fetching.is_none() && desk.random.per_mille(REREADS_PER_MILLE) {
-            // All of it once more: what was read before must stand there still.
+            // Read everything again, to check that the records read earlier are still there.
             for place in self.places.values_mut() {
                 place.position = 0;
             }
@@ -139,14 +140,14 @@ impl Reader {
             );
         }
         if added {
-            // Later ones are begun at their beginning as well, but others go on where they are.
+            // Partitions added later also start at the beginning, but the others keep their positions.
             let start = if first { Start::Beginning } else { Start::Kept };
             let keys: Vec<Key> = self.places.keys().copied().collect();
             desk.oracle.history().assign(self.plan.process, keys, start);
         }
     }
 
-    /// Asks for what comes next of some partitions.
+    /// Fetches the next records of some partitions.
     fn fetch(&mut self, desk: &mut Desk<'_>) {
         if self.fetching.is_some() || self.resetting.is_some() {
             return;
@@ -168,7 +169,7 @@ impl Reader {
         let leader = desk.oracle.leader(next.partition.id, next.partition.index);
         let Some(best) = desk.version::<FetchRequest>().filter(|best| *best >= BY_ID_FROM) else {
             if desk.oracle.is_cluster() {
-                // Its leader may be gone, and those of others there.
+                // Move on, because this partition's leader may be down while other leaders are up.
                 self.turn = Key(next.partition.key.0 + 1);
             }
             return;
@@ -220,13 +221,13 @@ impl Reader {
         }
     }
 
-    /// Asks for the end of a partition behind a fetch that may wait. The answer must not be older than
-    /// the fetch's.
+    /// Requests a partition's latest offset right after a fetch that may wait. The response must not be older than the
+    /// fetch's.
     fn ask_for_end(&self, key: Key, desk: &mut Desk<'_>) {
         let Some(place) = self.places.get(&key) else { return };
         desk.turn_to_leader(&place.partition);
         let Some(version) = desk.version::<ListOffsetsRequest>() else { return };
-        // A deposed leader knows an old end. It refuses a client that names a newer epoch.
+        // Send the leader epoch. A deposed leader has a stale end offset, but rejects a request with a newer epoch.
         let topic = desk.oracle.image().and_then(|image| image.topic(place.partition.id));
         let known = topic.and_then(|topic| {
             topic.partition(headwater_types::PartitionIndex(place.partition.index))
@@ -241,7 +242,7 @@ impl Reader {
         let Some(partition) = topic.partitions.first().filter(|one| one.error_code == 0) else {
             return;
         };
-        // Which incarnation of a topic a name means is not known.
+        // Skip topics that are recreated, because a name does not identify the incarnation.
         let of_name = |place: &&Place| {
             place.partition.topic == *topic.name
                 && place.partition.index == partition.partition_index
@@ -252,7 +253,7 @@ impl Reader {
         desk.oracle.see(&Sight::HighWatermark { reader, key, offset: partition.offset });
     }
 
-    /// Asks where a partition begins now.
+    /// Requests a partition's earliest offset.
     fn reset(&mut self, key: Key, desk: &mut Desk<'_>) {
         let Some(place) = self.places.get(&key) else { return };
         desk.turn_to_leader(&place.partition);
@@ -299,7 +300,7 @@ impl Reader {
         desk.oracle.complete(operation, outcome);
     }
 
-    /// Takes in what came of one partition.
+    /// Handles one partition of a fetch response.
     fn take(
         &mut self,
         key: Key,
@@ -332,7 +333,7 @@ impl Reader {
             Some(ErrorCode::KafkaStorageError | ErrorCode::CorruptMessage)
                 if kind == TopicKind::Victim =>
             {
-                // There is no other copy of what was damaged.
+                // The damaged records have no other copy.
                 place.over |= self.plan.is_final;
                 return;
             }
@@ -468,7 +469,7 @@ impl Workload for Reader {
         if token == TOKEN_RESET {
             self.resetting = None;
         } else if let Some((operation, _)) = self.fetching.take() {
-            // It has read nothing, and knows where it is.
+            // The poll definitely failed: it read nothing, and the positions are unchanged.
             desk.oracle.complete(operation, Outcome::fail());
         }
         desk.wake_after_ms(RETRY_MS);

@@ -1,4 +1,4 @@
-//! Records whose content tells what they are, so that a wrong byte is seen.
+//! Self-verifying records, in which a reader detects any wrong byte.
 
 use bytes::Bytes;
 use headwater_protocol::records::{
@@ -6,13 +6,13 @@ use headwater_protocol::records::{
 };
 use headwater_types::SplitMix64;
 
-/// How many different keys records have: a value's is its remainder.
+/// The number of distinct record keys. A value's key is the value modulo this number.
 pub const RECORD_KEYS: u64 = 50;
 
-/// Bytes of a record that is read at most; ours are far smaller.
+/// The size limit for decoding records. Ours are far smaller.
 pub(super) const RECORD_BYTES_MAX: usize = 1 << 20;
 
-/// The content of a value: the number, then bytes that follow from it.
+/// The content of a value: the number, followed by bytes derived from it.
 pub(super) fn content(value: u64) -> Vec<u8> {
     let length = 16 + usize::try_from(SplitMix64::mix(value) % 400).unwrap_or(0);
     let mut bytes = Vec::with_capacity(length + 8);
@@ -42,7 +42,7 @@ pub fn batch(
     batch_with(BatchOptions { producer, ..BatchOptions::default() }, first, count, timestamp_ms)
 }
 
-/// The same with any options.
+/// Like `batch`, with custom options.
 pub(super) fn batch_with(
     options: BatchOptions,
     first: u64,
@@ -64,19 +64,19 @@ pub(super) fn batch_with(
     builder.finish().ok().map(headwater_protocol::records::ValidBatch::into_bytes)
 }
 
-/// What a fetch brought.
+/// The records of one fetch.
 #[derive(Debug, Default)]
 pub struct Fetched {
     /// Offsets and values, in order.
     pub records: Vec<(i64, u64)>,
-    /// Where to go on.
+    /// The next fetch offset.
     pub next: i64,
 }
 
 /// Reads the records of a fetch from `position` on.
 ///
 /// # Errors
-/// What is wrong with them: no record may reach a client with a wrong byte.
+/// A description of the corruption. No record may reach a client with a wrong byte.
 pub fn read(bytes: Bytes, position: i64) -> Result<Fetched, String> {
     let mut fetched = Fetched { next: position, ..Fetched::default() };
     let found = ReceivedBatches::parse_fetched(bytes);

@@ -1,5 +1,5 @@
-//! A client that says each word itself: the core of the client crate for its connections, one to each
-//! machine that it needs, and a workload that uses them.
+//! A client that sends raw requests. It uses the client crate's core for one connection to each machine that it needs,
+//! and a workload builds the requests.
 
 use super::desk::{Desk, Role, Workload};
 use super::{BACKOFF, CONNECT_TIME_MAX, Client, Wish, bytes_of, judge_end};
@@ -10,7 +10,7 @@ use crate::random::Random;
 use headwater_client::core::{Connection, ConnectionConfig, ConnectionError, Event};
 use std::collections::{BTreeMap, VecDeque};
 
-/// Whether there is a connection.
+/// The state of the connection to one machine.
 #[derive(Debug)]
 enum Session {
     Idle { not_before: Micros },
@@ -23,9 +23,9 @@ enum Session {
 #[derive(Debug)]
 pub(super) struct Sessions {
     by_machine: BTreeMap<MachineId, Session>,
-    /// Where it asks what any machine can answer.
+    /// The default machine, for requests that any broker can handle.
     home: MachineId,
-    /// Connections that were wished for and have no name yet.
+    /// Connections that were requested and have no `PipeId` yet.
     asked: VecDeque<MachineId>,
     /// How many machines there are.
     machines: usize,
@@ -37,12 +37,12 @@ impl Sessions {
         Self { by_machine, home, asked: VecDeque::new(), machines }
     }
 
-    /// Where it asks what any machine can answer.
+    /// The default machine, for requests that any broker can handle.
     pub(super) fn home(&self) -> MachineId {
         self.home
     }
 
-    /// A connection to a machine is needed.
+    /// Schedules a connection to a machine, unless there is one.
     pub(super) fn want(&mut self, machine: MachineId, now: Micros) {
         self.by_machine.entry(machine).or_insert(Session::Idle { not_before: now });
     }
@@ -55,7 +55,7 @@ impl Sessions {
         }
     }
 
-    /// A connection is over, or did not come about. The client tries elsewhere, if there is anywhere else.
+    /// Removes a closed or failed connection. If it led to the default machine, the next machine becomes the default.
     fn end(&mut self, machine: MachineId, now: Micros) {
         if machine != self.home {
             self.by_machine.remove(&machine);
@@ -84,7 +84,7 @@ impl Sessions {
     }
 }
 
-/// One client.
+/// A client that runs one workload.
 pub struct Single {
     sessions: Sessions,
     workload: Box<dyn Workload>,
@@ -94,7 +94,7 @@ pub struct Single {
 }
 
 impl Single {
-    /// A client that has not connected yet. Of so many machines it likes one best.
+    /// A client that has not connected yet. `home` is its default machine, and `machines` is the cluster size.
     pub fn new(
         workload: Box<dyn Workload>,
         random: Random,
@@ -105,7 +105,7 @@ impl Single {
         Self { sessions, workload, random, wake_at: Some(0) }
     }
 
-    /// Tells the workload what has happened, and gives the network what it wants sent.
+    /// Passes connection events to the workload, and collects the bytes to send.
     fn settle(&mut self, now: Micros, oracle: &mut Oracle, wishes: &mut Vec<Wish>) {
         while let Some((machine, pipe, event)) = self.sessions.poll_event() {
             let mut closed = None;
@@ -135,14 +135,14 @@ impl Single {
         }
     }
 
-    /// Connects where that is due, and gives up what takes too long.
+    /// Opens the connections that are due, and times out overdue attempts and requests.
     fn look_after(&mut self, now: Micros, wishes: &mut Vec<Wish>) {
         let mut late = Vec::new();
         for (machine, session) in &mut self.sessions.by_machine {
             match session {
                 Session::Idle { not_before } if *not_before <= now => {
                     if self.workload.is_done() {
-                        // Nothing is asked for any more.
+                        // The workload is done, so do not reconnect.
                         *not_before = Micros::MAX;
                         continue;
                     }

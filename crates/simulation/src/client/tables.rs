@@ -42,7 +42,7 @@ enum Task {
 }
 
 impl Tables {
-    /// A writer whose topics do not exist yet. It pauses `slowdown` times longer than usual.
+    /// A writer whose topics do not exist yet. Its pauses are multiplied by `slowdown`.
     pub fn new(hazard: Hazard, slowdown: u64) -> Self {
         Self {
             hazard,

@@ -28,7 +28,7 @@ const DOWN_MAX: Micros = 2 * SECOND;
 /// The time at which a single broker has started. The oracle sees the metadata only of clusters.
 const SINGLE_START: Micros = 100 * MS;
 
-/// The bounds on the lives of programs.
+/// The limits on the lifetimes of programs.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Limits {
     /// The mean life of a service while there are faults.
@@ -43,7 +43,7 @@ pub(super) struct Board {
     programs_left: usize,
     checks_left: usize,
     pub problems: Vec<Problem>,
-    /// The time and the reason of each end of a service.
+    /// The time and the reason of each crash or exit of a service.
     pub crashes: Vec<(Duration, String)>,
     pub journal: Journal,
 }
@@ -75,7 +75,7 @@ pub(super) struct Host {
 }
 
 enum Life {
-    /// The process starts at this time, or once its kind may.
+    /// The process starts at this time, or later once programs of its kind may start.
     Down {
         until: Micros,
     },
@@ -120,7 +120,7 @@ impl Host {
         let is_over = is_calm && programs_left == 0 && checks_left == 0;
         let may_start = match kind {
             Kind::Check => is_calm && programs_left == 0,
-            // A cluster that never begins breaks a rule of its own.
+            // A separate check reports a cluster that never starts.
             Kind::Program | Kind::Service => self.has_cluster_begun,
         };
         match &mut self.life {
@@ -200,7 +200,8 @@ impl Host {
         self.enter(Life::Ended)
     }
 
-    /// Ends the process, if there is one, and returns the wishes that close its connections.
+    /// Switches to the state `life`. Ends a running process, and returns the network actions that close its
+    /// connections.
     fn enter(&mut self, life: Life) -> Vec<Wish> {
         match std::mem::replace(&mut self.life, life) {
             Life::Running { process, .. } => {
@@ -212,7 +213,7 @@ impl Host {
         }
     }
 
-    /// Tells the process what the network has brought. Its tasks see that in the next turn, within a millisecond.
+    /// Delivers a network event to the process. Its tasks see it in the next turn, within a millisecond.
     fn deliver(&mut self, now: Micros, news: impl FnOnce(&System)) -> Vec<Wish> {
         if let Life::Running { process, .. } = &self.life {
             news(&process.system);

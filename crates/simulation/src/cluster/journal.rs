@@ -1,6 +1,7 @@
-//! All that the programs of a run did, so that two runs of a seed can be compared.
+//! Records all actions of a run's programs, so that two runs of a seed can be compared.
 //!
-//! Brokers and network follow from the seed and from these acts. So the first act that differs is where chance came in.
+//! The seed and these actions determine the brokers and the network. So the first differing action shows where
+//! nondeterminism came in.
 
 use super::report::Problem;
 use crate::agenda::Micros;
@@ -42,7 +43,7 @@ impl Journal {
         self.0.push(Entry { at, program: program.to_owned(), act: how.to_owned() });
     }
 
-    /// The first act in which another run differs. `has_same_hash` says whether the simulation saw the same events.
+    /// The first action in which another run differs. `has_same_hash` says whether the simulation saw the same events.
     pub fn difference(&self, other: &Self, has_same_hash: bool) -> Option<Problem> {
         let same = self.0.iter().zip(&other.0).take_while(|(one, other)| one == other).count();
         let [first, second] = [self, other].map(|journal| match journal.0.get(same) {

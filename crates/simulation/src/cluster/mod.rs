@@ -1,7 +1,7 @@
 //! Runs a user's programs against a simulated cluster. Start reading at [`Cluster`].
 //!
-//! This is the crate's only shell: it may use tokio and threads. It must not let the real clock or the real network reach a
-//! run, because a seed would then stop being a replay.
+//! This is the crate's only shell: it may use tokio and threads. It must not let the real clock or the real network
+//! reach a run, because a seed would then no longer reproduce the run.
 
 mod host;
 mod journal;
@@ -31,10 +31,10 @@ use watchdog::{Actor, Watchdog};
 /// The environment variable that names the one seed to run.
 const SEED_VARIABLE: &str = "SIMULATION_SEED";
 
-/// The sizes of a cluster.
+/// The allowed numbers of brokers.
 const BROKERS: RangeInclusive<usize> = 1..=9;
 
-/// The longest simulated time that can be asked for. A longer one counts as this.
+/// The longest simulated time that a user can request. Longer times are capped.
 const TIME_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// Fills the [`Scenario`] of each run.
@@ -71,7 +71,7 @@ type Setup = dyn Fn(&mut Scenario) + Send + Sync;
 pub struct Cluster {
     brokers: usize,
     seeds: Range<u64>,
-    /// The value of [`SEED_VARIABLE`], or what takes its place.
+    /// The value of [`SEED_VARIABLE`], unless `Cluster::replay` overrides it.
     replay: Option<String>,
     settings: Vec<(String, String)>,
     faults: Faults,
@@ -84,7 +84,7 @@ pub struct Cluster {
 /// The faults of brokers and network.
 #[derive(Clone, Debug)]
 enum Faults {
-    /// The seed draws them, and the function chooses among them.
+    /// The seed generates the faults, and the function filters them.
     Drawn(fn(&FaultKind) -> bool),
     Listed(Vec<Fault>),
 }
@@ -144,7 +144,7 @@ impl Cluster {
         Self { faults: Faults::Drawn(is_wanted), ..self }
     }
 
-    /// Has exactly these faults happen. Each must begin within [`fault_time`](Self::fault_time).
+    /// Injects exactly these faults. Each must begin within [`fault_time`](Self::fault_time).
     pub fn listed_faults(self, faults: Vec<Fault>) -> Self {
         Self { faults: Faults::Listed(faults), ..self }
     }
@@ -172,13 +172,13 @@ impl Cluster {
         self
     }
 
-    /// Sets how long a program or the setup may keep its thread without waiting for anything, in real time: 60 s by default.
+    /// Sets how long a program or the setup may run without yielding, in real time: 60 s by default.
     pub fn patience(self, patience: Duration) -> Self {
         Self { patience, ..self }
     }
 
-    /// Runs each seed once. By default the first seed and a failing one run twice, and a difference is a problem. Use this
-    /// for programs that have a source of chance of their own; their seeds are no replays.
+    /// Runs each seed once. By default the first seed and a failing one run twice, and a difference is a problem. Use
+    /// this for programs with their own source of randomness, whose runs a seed cannot reproduce.
     pub fn without_comparison(self) -> Self {
         Self { compares: false, ..self }
     }

@@ -1,4 +1,4 @@
-//! One life of a user's program: a tokio runtime whose clock stands still between its turns.
+//! One process of a user's program: a tokio runtime whose clock is paused between its turns.
 
 use super::scenario::{ProgramResult, Started};
 use super::sockets::System;
@@ -65,7 +65,7 @@ impl Process {
 }
 
 impl Drop for Process {
-    /// Destructors run as they would in the program, but their wishes reach no network.
+    /// Destructors run as they would in the program, but their network actions are discarded.
     fn drop(&mut self) {
         let _entered = environment::enter(Arc::new(self.system.clone()));
         if let Some((local, runtime)) = self.tasks.take() {

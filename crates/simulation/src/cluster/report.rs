@@ -1,4 +1,4 @@
-//! The result of a user's run, in fields and in words.
+//! The result of a user's run, as data and as text.
 
 use super::SEED_VARIABLE;
 use crate::Outcome;
@@ -6,28 +6,28 @@ use crate::oracle::Violation;
 use std::fmt;
 use std::time::Duration;
 
-/// Faults and crashes that a report shows in words: the last ones.
+/// The text of a report shows at most this many of the latest faults and crashes.
 const SHOWN_MAX: usize = 40;
 
-/// The result of one seed. [`Display`](fmt::Display) gives all of it in words.
+/// The result of one seed. [`Display`](fmt::Display) prints the whole report.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 #[must_use = "a test calls `assert_ok`"]
 pub struct Report {
     /// The seed.
     pub seed: u64,
-    /// All that went wrong.
+    /// All problems found in the run.
     pub problems: Vec<Problem>,
-    /// The faults, the time and the hash of the run. `None` if it has not come to its end.
+    /// The faults, the time and the hash of the run. `None` if the run did not finish.
     pub outcome: Option<Outcome>,
-    /// The simulated time of each end of a service, and its reason.
+    /// The simulated time and the reason of each crash or exit of a service.
     pub crashes: Vec<(Duration, String)>,
     /// How many different records the programs have written with `acks=all`, or read. The run checks each of them.
     pub records: u64,
     /// Whether a replay gave another run than the recorded one. Then the programs, Headwater or the build profile have
     /// changed since.
     pub has_other_sources: bool,
-    /// The test that made the run.
+    /// The name of the test that started the run.
     test: Option<String>,
 }
 
@@ -39,16 +39,16 @@ pub enum Problem {
     Failed {
         /// Its name.
         program: String,
-        /// When.
+        /// The time of the failure.
         at: Duration,
         /// The error or the panic.
         message: String,
     },
-    /// A program blocks its thread, or never waits.
+    /// A program blocks its thread, or never yields.
     Stuck {
         /// Its name.
         program: String,
-        /// When.
+        /// The time at which the program got stuck.
         at: Duration,
     },
     /// Two runs of the seed differ. The fields describe the first event that differs.
@@ -60,7 +60,7 @@ pub enum Problem {
     },
     /// The cluster broke an invariant or lost a program's record, or the history of the simulator's own clients has an anomaly.
     Cluster(Violation),
-    /// The run could not be made as it was asked for.
+    /// The run could not be set up as requested.
     Setup(String),
 }
 
@@ -88,7 +88,7 @@ impl Report {
     /// Fails a test if something went wrong. Otherwise it prints the report, which `cargo test -- --nocapture` shows.
     ///
     /// # Panics
-    /// With the report in words, if it has a problem.
+    /// If the report has a problem. The panic message is the report.
     #[track_caller]
     #[expect(clippy::print_stdout, reason = "it is for tests")]
     pub fn assert_ok(&self) {
@@ -98,7 +98,7 @@ impl Report {
 
     /// The value for `SIMULATION_SEED` or [`Cluster::replay`](super::Cluster::replay) that repeats this run.
     pub fn replay(&self) -> String {
-        // If two runs differ, another hash is no sign of other sources.
+        // Omit the hash if two runs diverged, because a different hash would then not indicate changed source code.
         let has_diverged = self.problems.iter().any(|one| matches!(one, Problem::Diverged { .. }));
         match self.outcome.as_ref().filter(|_| !has_diverged) {
             Some(outcome) => format!("{}:{:016x}", self.seed, outcome.hash),

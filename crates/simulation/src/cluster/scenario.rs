@@ -4,7 +4,7 @@ use std::error::Error;
 use std::pin::Pin;
 use std::rc::Rc;
 
-/// The way a program ends. `?` takes any error, and a text.
+/// The result of a program. `?` accepts any error, and also a string.
 pub type ProgramResult = Result<(), Box<dyn Error>>;
 
 /// A program that has been given the bootstrap servers.
@@ -16,7 +16,7 @@ pub(super) type Started = Pin<Box<dyn Future<Output = ProgramResult>>>;
 /// process: the tasks that it spawns end with it. All run on one thread, so they can share state in an `Rc`. A panic fails
 /// the run, so `assert!` works as in any test.
 ///
-/// A `tokio::time::Instant` means something only within one life of one program. Times that programs share come from
+/// A `tokio::time::Instant` is valid only within one program, until it restarts. Times that programs share come from
 /// `headwater_client::environment::wall_time`.
 pub struct Scenario {
     programs: Vec<Program>,
@@ -63,7 +63,7 @@ impl Scenario {
     }
 
     /// Adds a program that must return `Ok`. It begins once the faults are over and each [program](Self::program) has
-    /// ended well. Services are still running then, and may have a backlog.
+    /// succeeded. Services are still running then, and may have a backlog.
     pub fn check(&mut self, name: &str, check: impl AsyncFn(String) -> ProgramResult + 'static) {
         self.add(name, Kind::Check, check);
     }

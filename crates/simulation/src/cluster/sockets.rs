@@ -1,7 +1,7 @@
 //! The system as one simulated process sees it: connections, the wall clock and seeds.
 //!
-//! The process's tasks use [`System`] through `headwater_client::environment`. Its host hands over what the network brings,
-//! and collects what the tasks have asked for.
+//! The process's tasks use [`System`] through `headwater_client::environment`. The host delivers network events to it,
+//! and collects the tasks' network actions.
 
 use crate::agenda::Micros;
 use crate::client::Wish;
@@ -22,7 +22,7 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::oneshot;
 
-/// Clones are the same system.
+/// The environment of one process. Clones share the same state.
 #[derive(Clone)]
 pub(super) struct System(Arc<Mutex<State>>);
 
@@ -30,7 +30,7 @@ struct State {
     now: Micros,
     seeds: Random,
     machines: usize,
-    /// Connections that have no pipe yet, in the order of their wishes.
+    /// Connections that have no pipe yet, in request order.
     asked: VecDeque<oneshot::Sender<Socket>>,
     opening: BTreeMap<PipeId, oneshot::Sender<Socket>>,
     open: BTreeMap<PipeId, Inbox>,
@@ -62,7 +62,7 @@ impl System {
         self.0.lock().now = now;
     }
 
-    /// The oldest wish for a connection has got its pipe. Returns false if this process has made no such wish.
+    /// Assigns `pipe` to the oldest requested connection. Returns false if this process has requested none.
     pub fn connecting(&self, pipe: PipeId) -> bool {
         let mut state = self.0.lock();
         let caller = state.asked.pop_front();
@@ -99,7 +99,7 @@ impl System {
         reader.into_iter().for_each(Waker::wake);
     }
 
-    /// The wishes since the last call. Connections for which nobody waits any more are closed.
+    /// Takes the network actions since the last call. Connection attempts whose caller has given up are closed.
     pub fn take_wishes(&self) -> Vec<Wish> {
         let State { opening, wishes, .. } = &mut *self.0.lock();
         opening.retain(|pipe, caller| {
@@ -109,7 +109,7 @@ impl System {
         std::mem::take(wishes)
     }
 
-    /// The wishes that close all connections, as the kernel does when a process ends.
+    /// The network actions that close all connections, as the kernel does when a process ends.
     pub fn close_all(&self) -> Vec<Wish> {
         let state = self.0.lock();
         state.opening.keys().chain(state.open.keys()).copied().map(Wish::Close).collect()
@@ -128,7 +128,7 @@ impl Environment for System {
 }
 
 impl Transport for System {
-    /// An address that is no machine's leads to the first broker, so a program may keep its `localhost:9092`.
+    /// An unknown address leads to the first broker, so a program may keep its `localhost:9092`.
     fn connect<'a>(&'a self, address: &'a Address, timeout: Duration) -> ConnectFuture<'a> {
         Box::pin(async move {
             let (caller, socket) = oneshot::channel();

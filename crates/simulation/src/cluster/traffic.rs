@@ -19,7 +19,7 @@ use headwater_protocol::{ApiKey, Message};
 use headwater_types::{PartitionIndex, TopicId, TopicPartition};
 use std::collections::BTreeMap;
 
-/// Only an answer to `acks=all` promises that the records stay.
+/// Only a response to `acks=all` guarantees that the records are kept.
 const ACKS_ALL: i16 = -1;
 
 /// The open connections of a program.
@@ -32,7 +32,7 @@ pub(super) struct Traffic {
 struct Connection {
     sent: BytesMut,
     received: BytesMut,
-    /// The requests that wait for an answer and their versions, by correlation id.
+    /// The in-flight requests and their versions, by correlation id.
     in_flight: BTreeMap<i32, (Asked, i16)>,
 }
 
@@ -58,7 +58,7 @@ impl Traffic {
         }
     }
 
-    /// Shows the oracle the records of each answer that these bytes complete.
+    /// Reports to the oracle the records of each response that these bytes complete.
     pub fn receive(&mut self, pipe: PipeId, bytes: &[u8], oracle: &mut Oracle) {
         let Some(connection) = self.connections.get_mut(&pipe) else { return };
         connection.received.extend_from_slice(bytes);
@@ -86,7 +86,7 @@ fn next_frame(bytes: &mut BytesMut) -> Option<Bytes> {
     take_frame(bytes, usize::MAX, |_| true).ok()?
 }
 
-/// Returns the request with its correlation id, if its answer speaks of records.
+/// Returns the request with its correlation id, if its response will acknowledge or return records.
 fn note_request(frame: Bytes, oracle: &mut Oracle) -> Option<(i32, (Asked, i16))> {
     let reader = &mut Reader::new(frame);
     let header = RequestHeader::decode(reader).ok()?;
@@ -137,7 +137,8 @@ fn show_served(response: FetchResponse, oracle: &mut Oracle) {
     }
 }
 
-/// `None` for a request without topic ids, because a name does not tell a topic from an earlier one. Our clients send ids.
+/// `None` for a request without topic ids, because a name does not distinguish a recreated topic from its predecessor.
+/// Our clients send ids.
 fn partition_of(topic: TopicId, index: i32) -> Option<TopicPartition> {
     (!topic.is_zero()).then_some(TopicPartition { topic, partition: PartitionIndex(index) })
 }

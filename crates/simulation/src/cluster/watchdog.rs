@@ -1,4 +1,4 @@
-//! Notices code that keeps its thread, because simulated time cannot pass meanwhile.
+//! Detects code that blocks or spins, because simulated time cannot pass meanwhile.
 //!
 //! Each run has a thread of its own, and the caller's thread watches it. No thread can be ended from outside, so a stuck one
 //! is left behind until the test's process ends.
@@ -15,13 +15,13 @@ use std::time::{Duration, Instant};
 /// The stack of a run's thread. Unoptimised futures are large.
 const STACK_BYTES: usize = 16 << 20;
 
-/// How often the caller looks at the run.
+/// How often the caller's thread checks the run.
 const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// The real time that one event of the simulator may take, in an unoptimised build on a busy machine.
 const EVENT_TIME_MAX: Duration = Duration::from_secs(600);
 
-/// The turn that is under way, if any.
+/// Tracks the current turn, if any.
 #[derive(Clone, Default)]
 pub(super) struct Watchdog(Arc<Mutex<Option<Turn>>>);
 
@@ -67,7 +67,7 @@ impl Watchdog {
         }
     }
 
-    /// Ends the turn that is under way, and begins the next.
+    /// Ends the current turn, and begins the next.
     pub fn begin_turn(&self, actor: Actor, at: Micros) {
         *self.0.lock() = Some(Turn { actor, at, began: Instant::now() });
     }

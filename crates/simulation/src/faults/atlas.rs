@@ -1,8 +1,8 @@
-//! Where a disk may be damaged: only where another good copy is left.
+//! Chooses where a disk may be damaged: only where another good copy exists.
 //!
-//! Headwater must keep a record unless all its copies are destroyed. So [`spared`] damages only files that can be made
-//! anew from others, and topics whose readers expect to lose records; those that they do read must be right. [`decay`]
-//! damages any topic, on a machine whose records all have another replica.
+//! Headwater must keep a record unless all its copies are destroyed. So [`spared`] damages only files that can be
+//! rebuilt from others, and topics whose readers expect to lose records. The records that those readers do get must be
+//! correct. [`decay`] damages any topic, on a machine whose records all have another replica.
 
 use crate::oracle::{Oracle, TopicKind};
 use crate::random::Random;
@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 /// Bytes of a batch's header that no checksum covers: base offset, length, leader epoch.
 const UNCOVERED_BYTES: u64 = 16;
 
-/// What a disk writes as a whole.
+/// The unit that a disk writes atomically.
 const SECTOR_BYTES: u64 = 512;
 
 /// A partition whose records were damaged.
@@ -23,31 +23,32 @@ const SECTOR_BYTES: u64 = 512;
 pub struct Damage {
     /// The topic's name.
     pub topic: String,
-    /// Which partition.
+    /// The partition index.
     pub partition: i32,
 }
 
-/// What has changed on a disk.
+/// The damage done to a disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Rotten {
-    /// The files, and the bit of each. A file that is gone has bit 0.
+    /// The damaged files, each with the position of its flipped bit. A removed file has position 0.
     pub files: Vec<(PathBuf, u64)>,
     /// Partitions whose copy on this disk has lost records.
     pub lost: Vec<Damage>,
 }
 
-/// Endings of the names of files that follow from the log's own.
+/// The extensions of files that can be rebuilt from the log.
 const REBUILT: [&str; 5] = [".index", ".timeindex", ".txnindex", ".txncrc", ".snapshot"];
-/// Checkpoints that only save time. A recovery point is a claim: one that is too high tells of records
-/// that are missing.
+/// Checkpoints that are only an optimisation. The recovery point is not among them, because one that is too high
+/// indicates missing records.
 const SPARED_TIME: [&str; 1] = ["replication-offset-checkpoint"];
 
-/// Changes bits where that is allowed.
+/// Flips bits, but only in rebuildable files and in topics whose readers expect losses.
 pub fn spared(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
     change_bits(disk, bits, may_rot, random)
 }
 
-/// A part of a disk that decays. Each is drawn by itself, because a bit drawn from all files would hardly hit the small ones.
+/// A kind of data that decays. The kind is chosen first, because a bit chosen from all files would rarely hit the small
+/// ones.
 #[derive(Clone, Copy)]
 enum Target {
     /// The records of a segment.
@@ -56,13 +57,13 @@ enum Target {
     Header,
     /// The epoch or the records of a log's last batch, which no later batch can contradict.
     Tail,
-    /// The file of a partition with this name.
+    /// The file with this name in a partition's directory.
     OfPartition(&'static str),
-    /// The checkpoints of a log folder.
+    /// The checkpoints of a log directory.
     Checkpoints,
-    /// The journal of a log folder.
+    /// The journal of a log directory.
     Journal,
-    /// A whole segment file, which is gone.
+    /// A whole segment file, which is removed.
     Segment,
 }
 
@@ -79,7 +80,8 @@ const TARGETS: [Target; 10] = [
     Target::Segment,
 ];
 
-/// Changes bits in the files of a log folder, or in those of topics without unclean elections. It may remove segments instead.
+/// Flips bits in a log directory's own files, or in those of topics without unclean elections. It may remove segments
+/// instead.
 pub fn decay(disk: &MemoryDisk, bits: u64, random: &mut Random) -> Rotten {
     let has_copy = |path: &Path| {
         partition_of(path).is_some_and(|of| {
@@ -144,7 +146,7 @@ fn remove(disk: &MemoryDisk, file: &Path) -> bool {
         .all(|task| disk.run(task).is_ok())
 }
 
-/// Whether a file belongs to the journal of its log folder.
+/// Whether a file belongs to the journal of its log directory.
 pub(crate) fn is_journal(file: &Path) -> bool {
     file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".headwater-journal"))
 }
@@ -164,8 +166,8 @@ fn tail_bit(disk: &MemoryDisk, path: &Path, random: &mut Random) -> Option<u64> 
     Some(random.between(bytes.start * 8, bytes.end * 8))
 }
 
-/// This bit of a journal's file, or an earlier one, whose change the journal notices. No reader can tell damage in the last
-/// commit from a torn write. The log's own tests demand that it notices all other bits.
+/// Returns `bit` or an earlier bit of a journal file, such that the journal detects its flip. Damage in the last commit
+/// is indistinguishable from a torn write. The log's own tests check that all other flips are detected.
 fn journal_bit(disk: &MemoryDisk, path: &Path, bit: u64) -> Option<u64> {
     let folder = path.parent()?;
     [bit, bit / 4, bit / 16].into_iter().find(|bit| {
@@ -176,7 +178,7 @@ fn journal_bit(disk: &MemoryDisk, path: &Path, bit: u64) -> Option<u64> {
     })
 }
 
-/// Changes the last bit of the batch that begins at an offset of the log in a folder. `None` if there is no such batch.
+/// Flips the last bit of the batch that begins at `offset`, in the log in `folder`. `None` if there is no such batch.
 pub(crate) fn damage_batch(disk: &MemoryDisk, folder: &Path, offset: i64) -> Option<()> {
     let files = disk.files().into_iter().map(|(path, _)| path);
     let is_segment = |path: &PathBuf| path.extension().is_some_and(|ending| ending == "log");
@@ -220,15 +222,14 @@ fn change_bits(
     rotten
 }
 
-/// Leaves a file as a write leaves it that went to another sector: what stood there is gone, and what
-/// should have been written is not where it belongs.
+/// Simulates a misdirected write: the data of sector `meant` overwrites sector `hit`, and is missing from `meant`.
 fn misdirect(disk: &MemoryDisk, path: &Path, meant: u64, hit: u64) {
     let Ok(file) = disk.open(path, OpenMode::ReadWrite) else { return };
     let mut sector = vec![0; SECTOR_BYTES as usize];
     let read = file.read_at(&mut sector, meant * SECTOR_BYTES);
     let written = read.and_then(|_| file.write_at(&[&sector], hit * SECTOR_BYTES));
     let zeros = vec![0; SECTOR_BYTES as usize];
-    // The machine is off: nothing fails, and all of it is there when it comes back.
+    // The machine is off, so no fault affects these writes, and they are all on disk when it restarts.
     let _ = written.and_then(|()| file.write_at(&[&zeros], meant * SECTOR_BYTES));
     let _ = file.sync();
 }
@@ -246,17 +247,17 @@ fn may_rot(path: &Path) -> bool {
         || (is_victim && name.ends_with(".log"))
 }
 
-/// The partition in whose folder a file lies.
+/// The partition whose directory contains a file.
 fn partition_of(path: &Path) -> Option<Damage> {
-    // The name of a log folder looks like that of a partition.
+    // Exclude log directories, whose names look like those of partition directories.
     let folder = path.parent().filter(|folder| folder.parent() != Some(Path::new("/")))?;
     let folder = folder.file_name()?.to_str()?;
     let (topic, partition) = folder.rsplit_once('-')?;
     Some(Damage { topic: topic.to_owned(), partition: partition.parse().ok()? })
 }
 
-/// Whether a byte of a segment is one that a checksum, or the place of the next batch, vouches for.
-/// What Kafka's format leaves without is not damaged here: nobody could tell.
+/// Whether a checksum or the position of the next batch protects this byte of a segment. Bytes that Kafka's format
+/// leaves unprotected are not damaged here, because the damage would be undetectable.
 fn is_covered(disk: &MemoryDisk, path: &Path, byte: u64) -> bool {
     let is_within = |bytes: Range<u64>| (bytes.start + UNCOVERED_BYTES..bytes.end).contains(&byte);
     batches(disk, path).any(|(_, bytes)| is_within(bytes))

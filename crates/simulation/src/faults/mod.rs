@@ -1,5 +1,5 @@
-//! What goes wrong, and when: a list that is made before a run begins, so that a part of it can be
-//! left out and the rest stays what it was.
+//! The fault schedule. It is generated before a run begins, so that some faults can be removed without changing the
+//! others.
 
 mod atlas;
 mod scenes;
@@ -14,43 +14,43 @@ use crate::agenda::{Micros, SECOND};
 use crate::machine::SLOW_COMMANDS_TIME;
 use crate::network::Side;
 
-/// How long an end that was planned for a disk operation waits for it.
+/// How long a crash that is planned for a disk operation waits for that operation.
 pub const DOOM_TIME: Micros = 2 * SECOND;
 /// How long it takes to replace a machine.
 pub const REPLACE_TIME: Micros = SECOND;
 
-/// One thing that goes wrong.
+/// One scheduled fault.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Fault {
-    /// When.
+    /// The time at which the fault begins.
     pub at: Micros,
-    /// Which machine it hits, counted in a circle.
+    /// The index of the affected machine, modulo the number of machines.
     pub machine: usize,
-    /// What.
+    /// The kind of fault.
     pub kind: FaultKind,
 }
 
-/// What goes wrong. Durations are in microseconds.
+/// The kinds of faults. Durations are in microseconds.
 #[derive(Clone, Debug, PartialEq)]
 pub enum FaultKind {
-    /// The broker is killed: now, or in the middle of what it does, at a disk operation from now.
+    /// The broker is killed, either at once or at a later disk operation.
     Kill {
-        /// Operations until then.
+        /// The number of disk operations until the kill, or `None` for at once.
         operations: Option<u64>,
         /// How long until it is started again.
         down: Micros,
-        /// It ends once more in the next start, at this disk operation.
+        /// If set, the broker crashes again during its next startup, at this disk operation.
         again: Option<u64>,
     },
-    /// The machine loses power, in the same ways.
+    /// The machine loses power, either at once or at a later disk operation.
     PowerCut {
-        /// Operations until then.
+        /// The number of disk operations until the power cut, or `None` for at once.
         operations: Option<u64>,
         /// How long until it is started again.
         down: Micros,
-        /// It ends once more in the next start, at this disk operation.
+        /// If set, the broker crashes again during its next startup, at this disk operation.
         again: Option<u64>,
-        /// The fate of the data that was not synced.
+        /// The seed that decides which unsynced data survives.
         seed: u64,
     },
     /// The broker is stopped, and started again.
@@ -60,94 +60,95 @@ pub enum FaultKind {
     },
     /// The broker does nothing for a while, as when it is stopped by a signal.
     Pause {
-        /// How long.
+        /// The duration of the pause.
         time: Micros,
     },
     /// The broker's workers do nothing for a while. Its controller and its fetchers go on.
     Stall {
-        /// How long.
+        /// The duration of the stall.
         time: Micros,
     },
-    /// The wall clock is set.
+    /// The wall clock jumps.
     Clock {
-        /// How far from the true time it is then, in ms.
+        /// The clock's new offset from the true time, in ms.
         offset_ms: i64,
     },
-    /// Syncs take long.
+    /// Syncs are slow.
     SlowDisk {
         /// How long that lasts.
         time: Micros,
     },
     /// The disk is nearly full.
     FullDisk {
-        /// Bytes that are left.
+        /// The remaining free space, in bytes.
         room: u64,
         /// How long that lasts.
         time: Micros,
     },
-    /// A sync fails, and what it was for is lost. The machine is replaced some time later.
+    /// A sync fails, and the data that it covered is lost. The machine is replaced some time later.
     FailedSync {
-        /// Syncs until then.
+        /// The number of syncs until the failure.
         syncs: u64,
-        /// When the machine is replaced.
+        /// The delay until the machine is replaced.
         replaced_after: Micros,
-        /// What becomes of what else was not synced.
+        /// The seed that decides which other unsynced data survives.
         seed: u64,
     },
     /// The machine loses power, and bits on its disk have changed when it comes back.
     Rot {
         /// How many bits.
         bits: u64,
-        /// Which ones, and what becomes of what was not synced.
+        /// The seed that decides which bits flip, and which unsynced data survives.
         seed: u64,
     },
-    /// Nothing gets through from or to a client.
+    /// Traffic from or to a client is blocked.
     Cut {
-        /// Which client, counted in a circle.
+        /// The client's index, modulo the number of clients.
         client: usize,
         /// In which direction.
         to: Side,
-        /// How long.
+        /// The duration of the fault.
         time: Micros,
     },
-    /// What goes from or to a client takes long.
+    /// Traffic from or to a client is delayed.
     Clog {
-        /// Which client, counted in a circle.
+        /// The client's index, modulo the number of clients.
         client: usize,
         /// In which direction.
         to: Side,
-        /// How long.
+        /// The duration of the fault.
         time: Micros,
     },
     /// A client's connections break.
     Reset {
-        /// Which client, counted in a circle.
+        /// The client's index, modulo the number of clients.
         client: usize,
     },
-    /// Nothing gets from the machine to another one.
+    /// Traffic from this machine to one other machine is blocked.
     Link {
-        /// Which of the others, counted in a circle.
+        /// An index into the other machines, modulo their number.
         other: usize,
-        /// How long.
+        /// The duration of the fault.
         time: Micros,
     },
-    /// Nothing gets to the machine or from it.
+    /// All traffic to and from the machine is blocked.
     Island {
-        /// How long.
+        /// The duration of the fault.
         time: Micros,
     },
     /// All machines lose power.
     Blackout {
         /// How long until the last of them is started again.
         down: Micros,
-        /// The fate of the data that was not synced.
+        /// The seed that decides which unsynced data survives.
         seed: u64,
     },
-    /// A minority of the machines and the others do not reach each other. Clients reach all of them.
+    /// A network partition separates a minority of the machines from the others. Clients reach all of them.
     Split {
-        /// How many further machines are on this one's side, counted in a circle of what a minority allows.
+        /// How many further machines are on this one's side. The number wraps around, so that the side stays a
+        /// minority.
         further: usize,
-        /// How long.
+        /// The duration of the fault.
         time: Micros,
     },
     /// All brokers are stopped and started again, one after the other.
@@ -157,62 +158,64 @@ pub enum FaultKind {
         /// Time from one start to the next stop.
         gap: Micros,
     },
-    /// The machine comes back with an empty disk. This is left out until the cluster has recovered from the last one.
+    /// The machine comes back with an empty disk. The fault is skipped if the cluster has not recovered from the
+    /// previous one.
     Emptied {
-        /// Whether only the second log folder is emptied, if there is one.
+        /// Whether only the second log directory is emptied, if there is one.
         keeps_metadata: bool,
         /// How long until it is started again.
         down: Micros,
     },
-    /// The broker is killed, and a committed entry of its metadata log, a snapshot or its vote is damaged. If it refuses to start,
-    /// an operator removes the metadata folder. This is left out until the cluster has recovered from the last lost disk.
+    /// The broker is killed, and a committed entry of its metadata log, a snapshot or its vote is damaged. If it
+    /// refuses to start, an operator removes the metadata directory. The fault is skipped if the cluster has not
+    /// recovered from the last lost disk.
     DamagedMetadata {
         /// How long until it is started again.
         down: Micros,
-        /// Which bit.
+        /// The seed that decides which bit flips.
         seed: u64,
     },
-    /// An operator asks for the preferred leaders, or for unclean elections where topics expect them.
+    /// An operator requests preferred leader elections, or unclean elections in topics that expect them.
     Elect {
-        /// Which of both.
+        /// Whether the elections are unclean rather than preferred.
         is_unclean: bool,
     },
-    /// An operator gives some partitions other replicas.
+    /// An operator reassigns some partitions.
     Reassign {
-        /// Which partitions and replicas.
+        /// The seed that chooses the partitions and replicas.
         seed: u64,
-        /// When the operator cancels all reassignments.
+        /// If set, the operator cancels all reassignments after this delay.
         cancel_after: Option<Micros>,
     },
     /// An operator moves all replicas off the machine.
     Drain,
-    /// An operator takes the machine's controller from the voters, and adds it again.
+    /// An operator removes the machine's controller from the voters, and adds it again.
     Demote {
-        /// How long it only observes.
+        /// How long the controller stays an observer.
         time: Micros,
     },
-    /// The next request of any leader to add a follower to an in-sync set is held up. Meanwhile the follower's broker
-    /// is stopped and started again.
+    /// The next request of any leader to add a follower to an ISR is delayed. Meanwhile the follower's broker is
+    /// restarted.
     SlowJoin {
         /// How long the request is held up.
         time: Micros,
         /// How long the follower is down.
         down: Micros,
     },
-    /// The machine loses power, and with it committed records that were not synced. This is left out until the cluster
-    /// has recovered from the last one.
+    /// The machine loses power, and with it committed records that were not synced. The fault is skipped if the cluster
+    /// has not recovered from the previous one.
     LostTail {
         /// How long until it is started again.
         down: Micros,
-        /// The fate of the data that was not synced.
+        /// The seed that decides which unsynced data survives.
         seed: u64,
     },
-    /// The machine loses power, and bits have changed in its log folders when it comes back. Other machines have
-    /// good copies, so no client may lose anything.
+    /// The machine loses power, and comes back with flipped bits in its log directories. Other machines have good
+    /// copies, so no client may lose anything.
     Decay {
         /// How many bits.
         bits: u64,
-        /// Which ones, and what becomes of what was not synced.
+        /// The seed that decides which bits flip, and which unsynced data survives.
         seed: u64,
     },
 }
@@ -235,7 +238,7 @@ pub enum Hazard {
 }
 
 impl Hazard {
-    /// The least number of replicas, and the least `min.insync.replicas`.
+    /// The minimum replication factor, which is also the minimum `min.insync.replicas`.
     pub fn copies_min(self) -> u64 {
         if matches!(self, Self::Kills | Self::PowerCuts) { 1 } else { 2 }
     }
@@ -247,7 +250,7 @@ impl Hazard {
 }
 
 impl Fault {
-    /// The part of the fault that topics survive which are set up for a hazard; `None` where nothing is left of it.
+    /// Weakens the fault so that topics set up for `hazard` survive it. Returns `None` if it must be dropped.
     pub fn within(self, hazard: Hazard) -> Option<Self> {
         let keeps_power = hazard.allows_unsynced();
         let one_crash = hazard == Hazard::LostTails;
@@ -271,7 +274,7 @@ impl Fault {
             {
                 return None;
             }
-            // Two voters cannot go on when one of them is lost.
+            // A quorum of two voters cannot survive the loss of one.
             FaultKind::Demote { .. } if hazard == Hazard::LostDisks => return None,
             // Damage can stay unnoticed for long, so it always hits the same machine.
             FaultKind::Decay { .. } => {
@@ -284,7 +287,7 @@ impl Fault {
 }
 
 impl FaultKind {
-    /// Whether it may cost an election or the session of a broker.
+    /// Whether the fault may cause an election, or make a broker's session expire.
     pub(crate) fn disturbs_cluster(&self) -> bool {
         !matches!(
             self,
@@ -295,7 +298,7 @@ impl FaultKind {
     /// How long it lasts, until the broker runs again and can be reached, in microseconds.
     pub fn lasts(&self) -> Micros {
         match *self {
-            // An end in the middle of something may wait for that.
+            // A crash that is planned for a disk operation may have to wait for that operation.
             Self::Kill { down, .. } | Self::PowerCut { down, .. } => down + DOOM_TIME,
             Self::Stop { down }
             | Self::Blackout { down, .. }

@@ -1,4 +1,5 @@
-//! Faults that belong together. Each scene leads a cluster into a state that independent faults almost never reach.
+//! A scene is a set of faults that are timed to each other. It leads a cluster into a state that independent faults
+//! almost never reach.
 //!
 //! A scene consists of ordinary faults, so the shrinker can leave each one out. Scenes have a random stream of their own.
 
@@ -6,7 +7,7 @@ use super::{Fault, FaultKind};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::random::Random;
 
-/// How many of a thousand runs have each scene.
+/// The share of runs that have each scene, per mille.
 const LATECOMER_PER_MILLE: u64 = 200;
 const SLOW_JOIN_PER_MILLE: u64 = 400;
 const SUCCESSION_PER_MILLE: u64 = 300;
@@ -14,15 +15,15 @@ const COMEBACK_PER_MILLE: u64 = 500;
 const STALE_LEADER_PER_MILLE: u64 = 200;
 const STRANDED_MOVE_PER_MILLE: u64 = 500;
 
-/// How many machines keep a quorum without two of them.
+/// The smallest cluster that keeps its quorum with two machines down.
 const MACHINES_FOR_TWO_AWAY: usize = 5;
 
 /// How long a new cluster needs until its brokers are registered.
 const FIRST_START_TIME: Micros = 600 * MS;
-/// How long a scene takes at most, without the session for which it waits.
+/// The longest duration of a scene, not counting its wait for a broker's session timeout.
 const SCENE_TIME_MAX: Micros = 5 * SECOND;
 
-/// The scenes of a cluster's run whose other faults lie between two times. Brokers are fenced after `session`.
+/// Generates the scenes of a cluster run whose other faults lie within `times`. Brokers are fenced after `session`.
 pub fn scenes(
     seed: u64,
     machines: usize,
@@ -32,7 +33,7 @@ pub fn scenes(
     let random = Random::named(seed, "scenes");
     let mut stage = Stage { random, machines, faults: Vec::new() };
     let (from, until) = (times.start, times.end.saturating_sub(session + SCENE_TIME_MAX));
-    // One broker ends during the first start, so the first groups may come before it.
+    // Kill one broker during the first startup, so that the first groups may be created before it is up.
     if let Some((at, machine)) = stage.draw(LATECOMER_PER_MILLE, 0, FIRST_START_TIME) {
         let down = stage.random.between(SECOND, 3 * SECOND);
         stage.add(at, machine, FaultKind::Kill { operations: None, down, again: None });
@@ -78,8 +79,8 @@ impl Stage {
         self.faults.push(Fault { at, machine: machine % self.machines, kind });
     }
 
-    /// The operator takes a vote away and gives it back at once. If that voter led, the request meets a new leader whose
-    /// slow disk has not committed its first entry yet.
+    /// The operator removes a voter and adds it back at once. If that voter was the leader, the second request reaches
+    /// a new leader that has not committed its first entry yet, because its disk is slow.
     fn succession(&mut self, at: Micros, machine: usize) {
         for other in 1..self.machines {
             self.add(at, machine + other, FaultKind::SlowDisk { time: 3 * SECOND });
@@ -101,10 +102,10 @@ impl Stage {
         self.add(back, machine, FaultKind::SlowDisk { time: 4 * SECOND });
     }
 
-    /// Moves wait for a broker that is away. Then an old replica goes too, and the operator cancels them.
+    /// Reassignments wait for a broker that is down. Then an old replica stops too, and the operator cancels them.
     fn stranded_move(&mut self, at: Micros, machine: usize) {
         self.add(at, machine, FaultKind::Stop { down: 8 * SECOND });
-        // Each order moves only a part of the partitions.
+        // Each reassignment moves only some of the partitions.
         for cancel_after in [None, None, None, None, None, Some(5 * SECOND)] {
             let seed = self.random.draw();
             self.add(at + SECOND, machine, FaultKind::Reassign { seed, cancel_after });
@@ -112,7 +113,7 @@ impl Stage {
         self.add(at + 4 * SECOND, machine + 1, FaultKind::Stop { down: 4 * SECOND });
     }
 
-    /// A broker loses its partitions and wins them back, while its workers still hold requests from before.
+    /// A broker loses and regains the leadership of its partitions, while its workers still hold old requests.
     fn comeback(&mut self, at: Micros, machine: usize, session: Micros) {
         let time = session + 200 * MS;
         self.add(at, machine, FaultKind::Split { further: 0, time });

@@ -1,15 +1,14 @@
-//! A mix of faults for a run: other kinds, and other rates, for every seed.
+//! Generates the faults of a run. Each seed has different kinds and rates.
 //!
-//! Runs with everything at once find less than runs that each lack something: so every kind is left
-//! out now and then. Times of storm and of quiet take turns, so that what was broken is also seen to
-//! mend.
+//! Runs with all kinds of faults find fewer bugs than runs that each lack some, so every kind is sometimes left out.
+//! Storms of faults alternate with quiet periods, so that recovery is tested too.
 
 use super::{Fault, FaultKind};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::network::Side;
 use crate::random::Random;
 
-/// Kinds of faults, and how many there are of each in an hour of a run that has it.
+/// The kinds of faults, each with its rate per hour in a run that has it.
 const RATES: [(Kind, u64); 24] = [
     (Kind::Kill, 110),
     (Kind::PowerCut, 60),
@@ -37,7 +36,8 @@ const RATES: [(Kind, u64); 24] = [
     (Kind::DamagedMetadata, 45),
 ];
 
-/// How many of a thousand faults of a cluster follow the last one so soon that it has not recovered, and how soon.
+/// The share of a cluster's faults, per mille, that strike before it has recovered from the previous one.
+/// `BURST_GAP_MAX` bounds the gap.
 const BURSTS_PER_MILLE: u64 = 400;
 const BURST_GAP_MAX: Micros = 1_500 * MS;
 
@@ -92,7 +92,7 @@ impl Kind {
     }
 }
 
-/// The faults of a run of a seed with so many machines between two times, in their order.
+/// Generates a seed's faults between `from` and `until`, sorted by time.
 pub fn draw(seed: u64, machines: usize, from: Micros, until: Micros) -> Vec<Fault> {
     let mut random = Random::named(seed, "faults");
     let mut places = Random::named(seed, "places of faults");
@@ -100,7 +100,7 @@ pub fn draw(seed: u64, machines: usize, from: Micros, until: Micros) -> Vec<Faul
         .into_iter()
         .filter(|(kind, _)| machines > 1 || !kind.needs_machines())
         .filter(|(kind, _)| match kind {
-            // What a run is for; it may lack one of them.
+            // These are the most important faults, so most runs have them.
             Kind::Kill | Kind::PowerCut => random.per_mille(850),
             // Only runs with the matching hazard keep these.
             Kind::Emptied | Kind::Decay | Kind::DamagedMetadata => true,
@@ -118,7 +118,7 @@ pub fn draw(seed: u64, machines: usize, from: Micros, until: Micros) -> Vec<Faul
         let is_burst = machines > 1 && random.per_mille(BURSTS_PER_MILLE);
         at += if is_burst { random.below(BURST_GAP_MAX) } else { random.around(HOUR / all) };
         if at >= storm_until {
-            // As long again, so that the rates above hold in storms three times over two.
+            // Insert a quiet period. So the fault rate during storms is about 1.5 times the average.
             at = storm_until + random.between(5 * SECOND, 25 * SECOND);
             storm_until = at + random.between(15 * SECOND, 60 * SECOND);
         }
@@ -166,7 +166,7 @@ fn make(kind: Kind, random: &mut Random) -> FaultKind {
         Kind::Link => FaultKind::Link { other: client, time },
         Kind::Island => FaultKind::Island { time },
         Kind::Blackout => FaultKind::Blackout { down, seed },
-        // Often for longer than a session.
+        // The split often outlasts a broker's session.
         Kind::Split => FaultKind::Split { further: client, time: 2 * time },
         Kind::Roll => FaultKind::Roll { down, gap: time / 2 },
         Kind::Emptied => FaultKind::Emptied { keeps_metadata: random.per_mille(500), down },

@@ -6,7 +6,7 @@ use headwater_metadata::image::PartitionImage;
 use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 use std::path::Path;
 
-/// One thing that a broker holds, counted.
+/// A broker's usage of one resource, and its limit.
 #[derive(Clone, Copy, Debug)]
 pub struct Account {
     /// The name of the resource.
@@ -34,7 +34,7 @@ impl Invariant for BoundedAccounts {
     }
 }
 
-/// At rest every parked request is one whose client waits for the answer.
+/// At rest, every parked request has a client that waits for its response.
 #[derive(Debug)]
 pub struct NoTicketHeld;
 
@@ -53,8 +53,8 @@ impl Invariant for NoTicketHeld {
     }
 }
 
-/// At rest a disk holds each replica of its broker once, and no replica that is deleted or assigned elsewhere.
-/// No copy of a move is left, and no index without its segment.
+/// At rest a disk holds each replica of its broker once, and no replica that is deleted or assigned elsewhere. No
+/// future replica is left from a move, and no index without its segment.
 #[derive(Debug)]
 pub struct NoOrphans;
 
@@ -76,7 +76,7 @@ impl Invariant for NoOrphans {
             };
             let state = topic.partition(headwater_types::PartitionIndex(index));
             let is_index = file.extension().is_some_and(|ending| ending == "index");
-            // A compaction names the indexes before their segment.
+            // Compaction gives the indexes their final names before it renames their segment.
             let segments = ["log", "log.swap"].map(|ending| file.with_extension(ending));
             state.is_some_and(|state| {
                 !state.replicas.contains(&broker) && !keeps_old_replicas(state)
@@ -95,7 +95,8 @@ impl Invariant for NoOrphans {
     }
 }
 
-/// Whether a replica that is assigned elsewhere may be the best one: no other leads, or the metadata is recovered and may be old.
+/// Whether a replica that was reassigned away may still be the best copy: the partition has no leader, or the metadata
+/// was recovered and may be stale.
 fn keeps_old_replicas(state: &PartitionImage) -> bool {
     state.leader.is_none() || state.leader_epoch.0 >= RECOVERY_EPOCH_JUMP
 }

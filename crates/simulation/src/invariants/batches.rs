@@ -29,8 +29,8 @@ impl Invariant for GaplessSequences {
     }
 }
 
-/// After a clean stop, indexes, snapshots of producers, epochs and checkpoints fit the batches. Clients would meet a follower's
-/// wrong file only after an election.
+/// After a clean stop, indexes, producer snapshots, epochs and checkpoints match the batches. Clients would notice a
+/// follower's wrong file only after an election.
 #[derive(Debug)]
 pub struct VerifiedFiles;
 
@@ -44,7 +44,7 @@ impl Invariant for VerifiedFiles {
         // A power cut may tear a snapshot. Then its checksum fails, and a broker does without it.
         let is_torn = finding.file.extension().is_some_and(|is| is == "snapshot")
             && !finding.problem.contains("offset");
-        // `NoOrphans` judges files that are too many.
+        // `NoOrphans` checks for stray and leftover files.
         (!is_torn && !matches!(finding.meaning, Meaning::Stray | Meaning::Leftover))
             .then(|| format!("broker {broker}: {finding}"))
     }
@@ -58,7 +58,8 @@ impl SameLookups {
     /// The rule in a few words.
     pub const RULE: &str = "a damaged index changes no answer";
 
-    /// Compares where the answers to all offsets begin. `after` is `None` if the log cannot be read any more.
+    /// Compares the first offset that a read of each offset returns, before and after the damage. `after` is `None` if
+    /// the log cannot be read any more.
     pub fn see(before: &[Offset], after: Option<&[Offset]>) -> Option<String> {
         let Some(after) = after.filter(|after| after.len() == before.len()) else {
             return Some("its log cannot be read to its end".to_owned());

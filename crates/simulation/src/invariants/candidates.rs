@@ -21,8 +21,8 @@ impl Invariant for CompleteCandidates {
     }
 }
 
-/// The leader of the newest epoch tells no end before the true high watermark. So "latest" does not move backwards
-/// after an election (KIP-207).
+/// The leader of the newest epoch never reports an end offset below the true high watermark. So "latest" does not move
+/// backwards after an election (KIP-207).
 #[derive(Debug)]
 pub struct KnownEnds;
 
@@ -40,8 +40,8 @@ impl Invariant for KnownEnds {
     }
 }
 
-/// The leader of the newest epoch waits for every replica that the controller has in sync. So it commits nothing that
-/// such a replica lacks, even before it has heard of the controller's decision (KIP-497).
+/// The leader of the newest epoch waits for every replica in the controller's ISR. So it commits nothing that such a
+/// replica lacks, even before it learns of the controller's decision (KIP-497).
 #[derive(Debug)]
 pub struct CountedCandidates;
 

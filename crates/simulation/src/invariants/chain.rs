@@ -1,4 +1,4 @@
-//! What stands at an offset stays there.
+//! Checks that the record at an offset never changes.
 
 use super::{Invariant, Sight};
 use headwater_history::Key;
@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 /// A committed record never changes.
 #[derive(Debug, Default)]
 pub struct LogChains {
-    /// By partition and offset: the value, or one that nobody has seen.
+    /// The value at each offset of each partition, or `None` if it has not been seen.
     logs: BTreeMap<Key, Vec<Option<u64>>>,
 }
 
-/// Offsets of one partition that are remembered; no workload gets there.
+/// The maximum number of offsets tracked per partition. No workload reaches it.
 const OFFSETS_MAX: usize = 1 << 24;
 
 impl Invariant for LogChains {

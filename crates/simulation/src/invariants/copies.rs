@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 /// At least `min.insync.replicas` disks hold each committed record.
 ///
-/// A lower minimum counts at once. A higher one copies nothing, so it counts only for the records that are written after a
-/// comparison at which all machines knew it.
+/// A lowered minimum applies at once. Raising it copies no records, so a higher one applies only to records written
+/// after a check at which all machines knew it.
 #[derive(Debug, Default)]
 pub struct EnoughCopies {
     promises: BTreeMap<TopicPartition, Promise>,
@@ -18,14 +18,14 @@ pub struct EnoughCopies {
     newest: EndOffset,
 }
 
-/// The minimums of a partition. None is above its number of replicas.
+/// The required numbers of copies for a partition. None exceeds its replication factor.
 #[derive(Debug)]
 struct Promise {
     /// The minimum in the newest metadata.
     latest: usize,
     /// The minimum for the last committed record.
     due: usize,
-    /// A minimum that is due as soon as a record behind this end is committed.
+    /// An end offset, and the minimum that applies once a record beyond it is committed.
     pending: Option<(EndOffset, usize)>,
 }
 

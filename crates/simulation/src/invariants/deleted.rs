@@ -1,10 +1,10 @@
-//! What was deleted does not come back.
+//! Checks that deleted records do not come back.
 
 use super::{Invariant, Sight};
 use headwater_history::Key;
 use std::collections::BTreeMap;
 
-/// Once whoever deleted records was told so, they are gone, also after a crash.
+/// Once DeleteRecords is acknowledged, the records stay deleted, even after a crash.
 #[derive(Debug, Default)]
 pub struct DeletedRecords {
     below: BTreeMap<Key, i64>,

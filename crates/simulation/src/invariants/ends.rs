@@ -1,10 +1,10 @@
-//! How far a partition is committed.
+//! Checks the high watermarks that clients see.
 
 use super::{Invariant, Sight};
 use headwater_history::{Key, Process};
 use std::collections::BTreeMap;
 
-/// A high watermark never moves back for whoever follows it, also not over a restart.
+/// A reader never sees a high watermark move back, even across a restart.
 #[derive(Debug, Default)]
 pub struct HighWatermarks {
     highest: BTreeMap<(Process, Key), i64>,

@@ -24,7 +24,7 @@ impl Invariant for OneOwner {
     }
 }
 
-/// A coordinator refuses the commit of a member whose partition another one has by now.
+/// A coordinator rejects a member's commit for a partition that another member now owns.
 #[derive(Debug)]
 pub struct FencedCommits;
 

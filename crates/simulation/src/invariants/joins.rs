@@ -1,21 +1,21 @@
-//! How followers get into the in-sync set.
+//! Checks how followers join the ISR.
 
 use super::{Invariant, Sight};
 use headwater_metadata::image::PartitionImage;
 use headwater_types::{BrokerId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// A follower joins the in-sync set only if a leader has asked for the present run of its broker (KIP-903). A leader
-/// knows nothing of the log of a later run.
+/// A follower joins the ISR only if a leader requested that with the follower's current broker epoch (KIP-903). The
+/// leader knows nothing about the follower's log after a restart.
 #[derive(Debug, Default)]
 pub struct CurrentJoins {
-    /// The members that leaders have asked for, each with its broker epoch.
+    /// The ISR members that leaders have requested, each with its broker epoch.
     wished: BTreeSet<(TopicPartition, BrokerId, i64)>,
     in_sync: BTreeMap<TopicPartition, Vec<BrokerId>>,
 }
 
 impl CurrentJoins {
-    /// Notes an in-sync set. Returns a follower that has joined in a run which no leader has asked for.
+    /// Records a partition's ISR. Returns a follower that joined with a broker epoch that no leader requested.
     fn stranger(
         &mut self,
         id: TopicPartition,

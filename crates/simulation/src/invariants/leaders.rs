@@ -5,8 +5,8 @@ use crate::machine::{AnsweredFetch, LedLog};
 use headwater_types::{BrokerId, LeaderEpoch, TopicPartition};
 use std::collections::BTreeMap;
 
-/// In one epoch a partition has one leader, and no epoch comes back. Two leaders of an epoch would give one offset
-/// to two records.
+/// A partition has one leader in each epoch, and no epoch is reused. Two leaders of an epoch would give one offset to
+/// two records.
 #[derive(Debug, Default)]
 pub struct OneLeader {
     leaders: BTreeMap<(TopicPartition, LeaderEpoch), BrokerId>,
@@ -30,8 +30,8 @@ impl Invariant for OneLeader {
     }
 }
 
-/// A leader's log holds the leader's epoch before the first record of it (KAFKA-15608). Otherwise the leader cannot tell
-/// a follower where the epoch before has ended.
+/// A leader's log records the leader's epoch even before that epoch has a record (KAFKA-15608). Otherwise the leader
+/// cannot tell a follower where the previous epoch ended.
 #[derive(Debug)]
 pub struct OwnEpoch;
 

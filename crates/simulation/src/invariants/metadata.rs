@@ -80,8 +80,8 @@ impl Invariant for RisingCounters {
     }
 }
 
-/// The leader is in sync. In-sync and eligible replicas are assigned ones, and no replica is both. No fenced broker is
-/// in sync. If as many replicas are in sync as the topic asks for, no other one is eligible.
+/// The leader is in the ISR. The ISR and the eligible leader replicas (ELR) are disjoint subsets of the assigned
+/// replicas. No fenced broker is in the ISR. The ELR is empty if the ISR reaches `min.insync.replicas`.
 #[derive(Debug)]
 pub struct SoundSets;
 

@@ -1,6 +1,6 @@
-//! Rules that hold at every step, checked for what the step touched.
+//! Invariants that hold at every step. They are checked on the state that the step touched.
 //!
-//! Each rule is a type. Clients, the oracle and the simulation show it what they see, as a [`Sight`].
+//! Each invariant is a type. Clients, the oracle and the simulation report their observations to it as a [`Sight`].
 
 mod accounts;
 mod batches;
@@ -68,39 +68,39 @@ use topic_ids::TopicIds;
 use transactions::{IndexedAborts, OneOutcome, PreparedMarkers, SameEndings, StableOffsets};
 use unsynced::UnsyncedIsListed;
 
-/// Something that a rule may speak of.
+/// An observation that the invariants check.
 #[derive(Clone, Copy, Debug)]
 pub enum Sight<'a> {
-    /// A record stands at an offset for good: it was read, or acknowledged by all replicas.
+    /// A record is committed at an offset: it was read, or acknowledged by all replicas.
     Record {
-        /// In which partition.
+        /// The partition.
         key: Key,
-        /// Where.
+        /// The record's offset.
         offset: i64,
-        /// What.
+        /// The record's value.
         value: u64,
     },
-    /// A partition told how far it is committed.
+    /// A broker reported a partition's high watermark.
     HighWatermark {
-        /// Whom it told; what two are told may cross on the way.
+        /// The client that received it. Responses to different clients may overtake each other.
         reader: Process,
-        /// Which one.
+        /// The partition.
         key: Key,
-        /// Before which offset.
+        /// The high watermark.
         offset: i64,
     },
-    /// Records before an offset were deleted, and the client has got its answer.
+    /// Records before an offset were deleted, and the client has received the response.
     Deleted {
-        /// In which partition.
+        /// The partition.
         key: Key,
-        /// Before which offset.
+        /// The records below this offset were deleted.
         below: i64,
     },
-    /// A record was read when nothing else went on any more.
+    /// A record was read in the final phase, after all other activity had ended.
     LastReading {
-        /// In which partition.
+        /// The partition.
         key: Key,
-        /// Where.
+        /// The record's offset.
         offset: i64,
     },
     /// A producer was given an id.
@@ -108,24 +108,24 @@ pub enum Sight<'a> {
         /// The id.
         id: i64,
     },
-    /// A member of a group was told to read a partition.
+    /// A partition was assigned to a group member.
     Assigned {
         /// The group.
         group: &'a str,
-        /// In which generation.
+        /// The group's generation.
         generation: i32,
-        /// What.
+        /// The partition.
         key: Key,
-        /// Who.
+        /// The member id.
         member: &'a str,
     },
     /// A machine's metadata names a leader.
     Leads {
-        /// Of which partition.
+        /// The partition.
         partition: TopicPartition,
-        /// In which epoch.
+        /// The leader epoch.
         epoch: LeaderEpoch,
-        /// Which broker.
+        /// The leader.
         leader: BrokerId,
     },
     /// A machine has applied metadata.
@@ -135,65 +135,65 @@ pub enum Sight<'a> {
         /// The metadata.
         image: &'a Arc<Image>,
     },
-    /// A partition in metadata that is newer than all that was seen before.
+    /// The state of a partition in the newest metadata seen so far.
     Decided {
         /// The partition.
         partition: Known<'a>,
         /// The metadata.
         image: &'a Image,
     },
-    /// The open log of a replica, on a broker that runs.
+    /// The open log of a replica on a running broker.
     Running {
-        /// Of which partition.
+        /// The partition.
         partition: Known<'a>,
-        /// On which broker.
+        /// The broker.
         broker: BrokerId,
         /// Where the log ends. If the run must survive power cuts, only its synced part counts.
         log_end: EndOffset,
-        /// How far the broker knows it to be committed.
+        /// The broker's own high watermark.
         high_watermark: EndOffset,
         /// The true high watermark: the highest one that any replica has ever known.
         committed: EndOffset,
-        /// Whether the broker leads in the newest epoch, and tells clients that this is the end.
+        /// Whether the broker leads in the newest epoch, and reports its high watermark to clients as the end offset.
         tells_end: bool,
     },
-    /// The open log of a broker that leads by its own metadata.
+    /// The open log of a broker that is the leader according to its own metadata.
     Leading {
-        /// Of which partition.
+        /// The partition.
         partition: Known<'a>,
-        /// On which broker.
+        /// The broker.
         broker: BrokerId,
         /// The log.
         log: LedLog,
     },
-    /// Such a log has committed records that are not synced, and its topic has `durability=fsync` by now.
+    /// A leader's log has committed records that are not synced, and its topic now has `durability=fsync`.
     Unsynced {
-        /// Of which partition.
+        /// The partition.
         partition: Known<'a>,
-        /// On which broker.
+        /// The broker.
         broker: BrokerId,
         /// The log.
         log: LedLog,
         /// Whether the broker's disk lists the topic as unsynced.
         is_listed: bool,
     },
-    /// The replicas that such a leader waits for.
+    /// The replicas that a leader waits for before it commits.
     Counts {
-        /// Of which partition.
+        /// The partition.
         partition: Known<'a>,
-        /// In which epoch it leads.
+        /// The leader's epoch.
         epoch: LeaderEpoch,
         /// The replicas.
         counted: &'a [BrokerId],
     },
-    /// A reader has got records.
+    /// A reader received records.
     Served {
-        /// Of which partition.
+        /// The partition.
         key: Key,
         /// The batches.
         records: &'a Bytes,
     },
-    /// Something that a running broker holds.
+    /// A running broker's usage of one resource.
     Holds {
         /// Which broker.
         broker: BrokerId,
@@ -219,21 +219,21 @@ pub enum Sight<'a> {
         fetch: AnsweredFetch,
         /// The leader epoch in the leader's metadata when the follower asked.
         earliest: LeaderEpoch,
-        /// The same when the answer arrived.
+        /// The leader epoch in the leader's metadata when the response arrived.
         latest: LeaderEpoch,
     },
-    /// A leader asks the controller for an in-sync set.
+    /// A leader asks the controller to change the ISR.
     Wished(&'a PartitionAlteration),
-    /// A partition of the offsets topic in metadata that is newer than all that was seen before.
+    /// The state of a partition of the offsets topic in the newest metadata seen so far.
     Offsets {
         /// The partition.
         partition: Known<'a>,
-        /// How many replicas the settings ask for.
+        /// The configured replication factor.
         wanted: usize,
         /// How many brokers are active.
         active: usize,
     },
-    /// A node has lost its disk with the metadata folder.
+    /// A node has lost the disk with its metadata directory.
     DiskLost(BrokerId),
     /// The quorum was recovered from one survivor. Its metadata may be older than what was seen before.
     QuorumRecovered,
@@ -245,26 +245,26 @@ pub enum Sight<'a> {
     Promised {
         /// The message.
         message: &'a RaftMessage,
-        /// The term and the vote that a power cut would leave it.
+        /// The term and the vote that would survive a power cut.
         durable: HardState,
-        /// The last entry that a power cut would leave it.
+        /// The index of the last entry that would survive a power cut.
         last_index: u64,
     },
     /// The disk of a running controller, at a quiet point.
     Voter {
         /// Which node.
         node: BrokerId,
-        /// The state that a power cut would leave it.
+        /// The state that would survive a power cut.
         durable: &'a Restored,
     },
     /// All replicas of a partition were read, and no fault has destroyed one.
     Copies(&'a Stored<'a>),
     /// A coordinator has accepted a member's commit for a partition.
     OffsetCommitted {
-        /// Another member that surely had the partition meanwhile, in words.
+        /// A description of another member that definitely owned the partition meanwhile.
         rival: Option<&'a str>,
     },
-    /// A coordinator has told a group's offset.
+    /// A coordinator returned a group's committed offset.
     OffsetFetched {
         /// The group.
         group: &'a str,
@@ -401,14 +401,14 @@ pub trait Invariant {
     /// The rule in a few words.
     fn rule(&self) -> &'static str;
 
-    /// Looks at something; says what is wrong with it.
+    /// Checks an observation. Returns a description of the violation, if there is one.
     fn see(&mut self, sight: &Sight<'_>) -> Option<String>;
 }
 
-/// All of them.
+/// The set of all invariants.
 pub struct Invariants {
     rules: Vec<Box<dyn Invariant>>,
-    /// Partitions of which no more is asked.
+    /// Partitions that are exempt from the checks.
     damaged: BTreeSet<Key>,
 }
 
@@ -470,7 +470,7 @@ impl Default for Invariants {
 }
 
 impl Invariants {
-    /// Shows something to every rule.
+    /// Checks an observation against every invariant.
     pub fn see(&mut self, sight: &Sight<'_>, broken: &mut Broken) {
         if sight.key().is_some_and(|key| self.damaged.contains(&key)) {
             return;
@@ -482,7 +482,7 @@ impl Invariants {
         }
     }
 
-    /// A partition was damaged on purpose: the rules bind it no more.
+    /// Exempts a deliberately damaged partition from the checks.
     pub fn forget(&mut self, key: Key) {
         self.damaged.insert(key);
     }

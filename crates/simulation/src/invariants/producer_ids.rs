@@ -3,8 +3,8 @@
 use super::{Invariant, Sight};
 use std::collections::BTreeSet;
 
-/// The id of a producer is given once, also over a restart: two producers of one id would take each
-/// other's batches for repeats of their own.
+/// A producer id is never reused, even across a restart. Otherwise a broker would take one producer's batches for
+/// duplicates of another's.
 #[derive(Debug, Default)]
 pub struct ProducerIds {
     given: BTreeSet<i64>,

@@ -1,12 +1,12 @@
-//! The records of users' programs. The checker of histories cannot judge them, because it needs unique values.
+//! Checks the records of users' programs. The history checker cannot do that, because it needs unique values.
 
 use super::Stored;
 use headwater_types::{TopicId, TopicPartition};
 use std::collections::BTreeMap;
 
-/// If a broker has acknowledged a record with `acks=all`, or has served it, that record keeps its offset. Every later answer
-/// has it there, and so has the disk of every replica that may be elected. Compaction may remove it.
-/// The rule believes the start of a log, because retention and DeleteRecords move it.
+/// If a broker has acknowledged a record with `acks=all`, or has served it, that record keeps its offset. Every later
+/// response has it there, and so has the disk of every replica that may be elected. Compaction may remove it. The check
+/// trusts the log start offset, because retention and DeleteRecords move it.
 #[derive(Debug, Default)]
 pub struct KeptRecords {
     /// The digest of each record by its topic, partition and offset.

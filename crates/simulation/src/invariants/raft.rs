@@ -1,4 +1,4 @@
-//! The promises of the controllers, as their messages show them. They hold over restarts and power cuts.
+//! Raft's safety rules, checked on the controllers' messages. They hold across restarts and power cuts.
 
 use super::{Invariant, Sight};
 use bytes::Bytes;
@@ -113,7 +113,7 @@ impl Invariant for SameEntries {
     }
 }
 
-/// A leader has all entries that earlier leaders have committed. So its own entries lie behind those.
+/// A leader has all entries that earlier leaders have committed. So its own entries come after those.
 #[derive(Debug, Default)]
 pub struct CompleteController {
     /// The highest commit index that the leader of each term has sent.
@@ -142,10 +142,10 @@ impl Invariant for CompleteController {
 pub struct DurablePromises;
 
 impl DurablePromises {
-    /// Reading the disk is slow, so only one of so many entries is looked for.
+    /// Reading the disk is slow, so only one in this many entries is checked.
     const ENTRIES_PER_SAMPLE: u64 = 32;
 
-    /// Whether the rule wants to see the sender's disk.
+    /// Whether the sender's disk should be checked for this message.
     pub fn is_sampled(message: &RaftMessage) -> bool {
         vote_in(message).is_some()
             || acknowledges(message) && message.index.is_multiple_of(Self::ENTRIES_PER_SAMPLE)
@@ -164,7 +164,8 @@ impl Invariant for DurablePromises {
     }
 }
 
-/// At a quiet point a voter's disk still holds its earlier promises, however often the voter has crashed since.
+/// At a quiet point a voter's disk still holds its earlier vote and acknowledged entries, however often the voter has
+/// crashed since.
 #[derive(Debug, Default)]
 pub struct KeptPromises {
     promises: BTreeMap<BrokerId, Promises>,
@@ -226,8 +227,8 @@ impl Invariant for KeptPromises {
     }
 }
 
-/// A leader changes the members only when its first entry and its last change are committed. Otherwise two changes may
-/// be under way, and their majorities need not overlap.
+/// A leader changes the members only when its first entry and its last change are committed. Otherwise two changes
+/// could be in flight, and their majorities need not overlap.
 #[derive(Debug, Default)]
 pub struct OneChange {
     /// Term and index of each leader's first entry, and of its changes.
@@ -254,10 +255,10 @@ impl Invariant for OneChange {
     }
 }
 
-/// A node that has lost its disk has forgotten its votes and its entries. So it never sends as the member that it was.
+/// A node that has lost its disk has forgotten its votes and its entries. So it must never send under its old Raft id.
 #[derive(Debug, Default)]
 pub struct NewIdentity {
-    /// The Raft ids that have sent, and whether their disks are lost.
+    /// The Raft ids that have sent messages, and whether their disks are lost.
     is_lost: BTreeMap<u64, bool>,
 }
 

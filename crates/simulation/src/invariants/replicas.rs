@@ -13,14 +13,14 @@ pub struct Stored<'a> {
     pub partition: Known<'a>,
     /// The replicas on the disks that could be read.
     pub replicas: Vec<(BrokerId, &'a Replica)>,
-    /// A broker or a producer knows that everything before it is committed.
+    /// A broker or a producer knows that all records before this offset are committed.
     pub committed: EndOffset,
     /// Whether compaction may have removed records.
     pub is_compacted: bool,
 }
 
 impl Stored<'_> {
-    /// The records of a replica before this end are committed ones.
+    /// The offset below which this replica's records are committed.
     pub(super) fn committed_on(&self, broker: BrokerId, replica: &Replica) -> EndOffset {
         if self.partition.is_candidate(broker) { self.committed } else { replica.high_watermark }
     }
@@ -45,7 +45,8 @@ impl Invariant for CommittedIsHeld {
     }
 }
 
-/// A replica has its first records, unless its topic is trimmed or ages. A reader would miss them only after an election.
+/// A replica keeps its first records, unless DeleteRecords or retention applies to its topic. A reader would notice
+/// their loss only after an election.
 #[derive(Debug)]
 pub struct KeptFronts;
 
@@ -74,7 +75,7 @@ impl Invariant for SameRecords {
     fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
         let Sight::Stored(stored) = *sight else { return None };
         let partition = stored.partition;
-        // Most replicas are equal, and that is far cheaper to see.
+        // Fast path: the replicas are usually equal, which is far cheaper to check.
         let (_, first) = stored.replicas.first()?;
         if stored.replicas.iter().skip(1).all(|(_, other)| other.records == first.records) {
             return None;
@@ -152,7 +153,8 @@ impl Invariant for EpochsInOrder {
     }
 }
 
-/// A log's list of epochs names the epoch of each of its batches. Otherwise followers would cut their logs at wrong offsets.
+/// A log's leader epoch cache matches the epoch of each batch. Otherwise followers would truncate their logs at wrong
+/// offsets.
 #[derive(Debug)]
 pub struct EpochsMatchBatches;
 
@@ -180,7 +182,7 @@ mod tests {
         Replica { end: EndOffset(2), records, table, ..Replica::default() }
     }
 
-    /// Whether a replica breaks a rule that is in sync beside a sound one.
+    /// Whether `replica` breaks a rule when it is in the ISR together with a healthy replica.
     fn breaks(mut rule: impl Invariant, replica: &Replica, is_compacted: bool) -> bool {
         let (isr, leader_epoch) = (vec![BrokerId(1), BrokerId(2)], LeaderEpoch(5));
         let (state, sound) = (PartitionImage { isr, leader_epoch, ..Default::default() }, sound());

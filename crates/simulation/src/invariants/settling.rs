@@ -1,8 +1,8 @@
-//! The time that a cluster may take after a healing.
+//! The time limits for a cluster to recover after its faults are healed.
 
 use crate::agenda::{Micros, SECOND};
 
-/// After each healing the cluster settles in bounded time (I15). The phases of a run say what is still missing.
+/// After each healing the cluster settles in bounded time (I15). Each phase of a run defines when it counts as settled.
 #[derive(Clone, Copy, Debug)]
 pub struct Settles {
     rule: &'static str,
@@ -10,18 +10,18 @@ pub struct Settles {
 }
 
 impl Settles {
-    /// How long a majority of the machines may take without the others.
+    /// The time limit for a majority of the machines to settle without the others.
     pub const MAJORITY_TIME_MAX: Micros = 60 * SECOND;
-    /// How long all machines may take.
+    /// The time limit for all machines to settle.
     const TIME_MAX: Micros = 120 * SECOND;
 
-    /// A majority of the machines is healed from then on.
+    /// The deadline when a majority of the machines was healed at `since`.
     pub fn with_majority(since: Micros) -> Self {
         let deadline = since.saturating_add(Self::MAJORITY_TIME_MAX);
         Self { rule: "a majority of the machines is enough", deadline }
     }
 
-    /// All machines are healed from then on.
+    /// The deadline when all machines were healed at `since`.
     pub fn with_all(since: Micros) -> Self {
         let deadline = since.saturating_add(Self::TIME_MAX);
         Self { rule: "everything comes to rest once faults are over", deadline }

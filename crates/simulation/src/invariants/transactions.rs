@@ -16,7 +16,7 @@ fn markers<'a>(stored: &'a Stored<'_>) -> impl Iterator<Item = (Ending, bool)> +
 
 /// A transaction has one outcome in all partitions and offsets (I9).
 ///
-/// In the first protocol an epoch has many transactions, and only the books of the bank can tell them apart.
+/// In transaction protocol V1 an epoch has many transactions, and only the bank workload's `Books` can tell them apart.
 #[derive(Debug, Default)]
 pub struct OneOutcome {
     commits: BTreeMap<(ProducerId, ProducerEpoch), bool>,
@@ -53,7 +53,7 @@ impl Invariant for StableOffsets {
 
     fn see(&mut self, sight: &Sight<'_>) -> Option<String> {
         let Sight::Stored(stored) = *sight else { return None };
-        // Another disk may lack a marker that is not synced yet.
+        // Skip replicas whose disk ends below the high watermark, because they may lack an unsynced marker.
         let mut whole = stored.replicas.iter().filter(|(_, one)| one.end >= one.high_watermark);
         whole.find_map(|(broker, replica)| {
             let stable = replica.last_stable;
@@ -68,8 +68,8 @@ impl Invariant for StableOffsets {
     }
 }
 
-/// A transaction ends with the same marker on all replicas. If a compaction took the marker before the records, the next marker of
-/// that producer would decide them.
+/// A transaction ends with the same marker on all replicas. If compaction removed the marker before the records, the
+/// producer's next marker would decide their outcome.
 #[derive(Debug)]
 pub struct SameEndings;
 
@@ -98,8 +98,9 @@ impl Invariant for SameEndings {
     }
 }
 
-/// The index of each replica names the transactions that its markers abort, and no others. No entry has a last stable offset behind
-/// the start of a later one. A reader meets a follower's index only after an election, so it would hardly notice a wrong one.
+/// Each replica's transaction index lists exactly the transactions that its markers abort. No entry has a last stable
+/// offset beyond the first offset of a later entry. A reader uses a follower's index only after an election, so it
+/// would rarely notice a wrong one.
 #[derive(Debug)]
 pub struct IndexedAborts;
 
@@ -140,7 +141,7 @@ impl Invariant for IndexedAborts {
 pub struct PreparedMarkers {
     markers: BTreeSet<Ending>,
     decisions: BTreeSet<Ending>,
-    /// For each partition of `__transaction_state`, whether a replica had all its records at the last look.
+    /// For each partition of `__transaction_state`, whether a replica had all its records at the last check.
     is_whole: BTreeMap<PartitionIndex, bool>,
     /// The recovery of a quorum may lose Prepare records.
     is_recovered: bool,
@@ -183,7 +184,7 @@ impl Invariant for PreparedMarkers {
     }
 }
 
-/// A transaction ends at most 10 s after its timeout (I15). A reader shows this rule its answers.
+/// A transaction ends at most 10 s after its timeout (I15). A reader passes its fetch responses to this check.
 #[derive(Debug, Default)]
 pub struct TransactionsEnd {
     /// For each partition with an open transaction: its last stable offset, and when that was first seen.

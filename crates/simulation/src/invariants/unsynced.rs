@@ -1,4 +1,4 @@
-//! Committed records that a power cut would take.
+//! Checks committed records that would be lost in a power cut.
 
 use super::{Invariant, Sight};
 

@@ -1,27 +1,27 @@
-//! Counts what a running broker holds.
+//! Measures the resource usage of a running broker.
 
 use super::Machine;
 use crate::invariants::Account;
 use headwater_node::IN_FLIGHT_MAX;
 
-/// Bytes by which a file of the journal may pass its size: it takes one commit whole, behind its opening.
+/// The bytes by which a journal file may exceed its size, because it takes one whole commit after its `opening` bytes.
 const JOURNAL_EXCESS_BYTES: u64 = 1 << 20;
-/// A file of the journal grows to so many times its size while the other one needs many syncs.
+/// The maximum factor by which a journal file grows while the other file needs many syncs.
 const JOURNAL_GROWTH_MAX: u64 = 8;
-/// It does not grow for so many syncs or fewer.
+/// A journal file does not grow if the other one needs at most this many syncs.
 const JOURNAL_SYNCS_FEW: u64 = 128;
 
 /// Open files that a replica may have. Its journal holds the files that it has not synced yet.
 const FILES_PER_REPLICA: u64 = 32;
 
-/// Open files that a broker may have besides.
+/// The open files that a broker may have in addition to those of its replicas.
 const FILES_OF_BROKER: u64 = 64;
 
-/// Scheduled work that a broker may have for each replica, and besides. More means that timers pile up.
+/// The limits on a broker's scheduled work: one per replica, and a fixed allowance. More means that timers pile up.
 const TODOS_PER_REPLICA: u64 = 20;
 const TODOS_OF_BROKER: u64 = 1_000;
 
-/// The most that a machine has held in all its lives, because a file of the journal keeps its length.
+/// A machine's peak usage across all restarts, because a journal file keeps its length.
 #[derive(Debug, Default)]
 pub(super) struct Peaks {
     open_files: u64,
@@ -35,9 +35,9 @@ impl Peaks {
 
     /// The largest factor by which a file of the journal may have grown.
     ///
-    /// The journal syncs open files, a replica's folder (two while it moves), and the log directory. The peaks are samples
-    /// and may be too low. That is safe, because a file of up to 1,000 KiB needs more than twice [`JOURNAL_SYNCS_FEW`] to
-    /// grow by [`JOURNAL_EXCESS_BYTES`].
+    /// The journal syncs open files, a replica's directory (two while it moves), and the log directory. The peaks are
+    /// samples and may be too low. That is safe, because a file of up to 1,000 KiB needs more than twice
+    /// [`JOURNAL_SYNCS_FEW`] to grow by [`JOURNAL_EXCESS_BYTES`].
     fn journal_growth(&self) -> u64 {
         let syncs = self.open_files + 2 * self.replicas + 1;
         if syncs > JOURNAL_SYNCS_FEW { JOURNAL_GROWTH_MAX } else { 1 }
@@ -45,7 +45,7 @@ impl Peaks {
 }
 
 impl Machine {
-    /// Empty while no broker runs.
+    /// The broker's resource usage and limits. Empty while no broker runs.
     pub fn accounts(&mut self) -> Vec<Account> {
         let Some(process) = &mut self.process else { return Vec::new() };
         let in_flight = process.in_flight_by_connection().into_iter().max().unwrap_or(0);

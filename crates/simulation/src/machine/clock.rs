@@ -1,32 +1,32 @@
-//! A machine's clocks: near the true time, and each wrong in its own way.
+//! A machine's clocks, which differ from the true time by an offset and a drift.
 
 use crate::agenda::Micros;
 use headwater_node::Now;
 
-/// What the wall clocks say, give or take, when a simulation begins, in ms since 1970.
+/// The approximate wall time at the start of a simulation, in ms since 1970.
 const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
 
-/// Both clocks of a machine.
+/// A machine's wall clock and monotonic clock.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Clock {
     /// How far the wall clock is ahead, in ms.
     offset_ms: i64,
-    /// How many parts of a million the monotonic clock is too fast.
+    /// How much too fast the monotonic clock runs, in parts per million.
     drift_ppm: i64,
 }
 
 impl Clock {
-    /// A clock with an error of its own.
+    /// A clock with the given offset and drift.
     pub fn new(offset_ms: i64, drift_ppm: i64) -> Self {
         Self { offset_ms, drift_ppm }
     }
 
-    /// Somebody sets the wall clock: so far from the true time, in ms.
+    /// Sets the wall clock's offset from the true time, in ms.
     pub fn set(&mut self, offset_ms: i64) {
         self.offset_ms = offset_ms;
     }
 
-    /// What the clocks say at a time.
+    /// Reads both clocks at the true time `now`.
     pub fn now(&self, now: Micros) -> Now {
         let true_ms = i64::try_from(now / 1_000).unwrap_or(i64::MAX);
         let own_ms = true_ms.saturating_add(true_ms.saturating_mul(self.drift_ppm) / 1_000_000);
@@ -36,7 +36,7 @@ impl Clock {
         }
     }
 
-    /// The first time at which the monotonic clock says that much, or a little later.
+    /// The true time at which the monotonic clock reaches `monotonic_ms`, rounded up slightly.
     pub fn when(&self, monotonic_ms: u64) -> Micros {
         let own_us = i128::from(monotonic_ms) * 1_000;
         let true_us = own_us * 1_000_000 / i128::from(1_000_000 + self.drift_ppm) + 1_000;

@@ -1,4 +1,4 @@
-//! The broker's side of a connection: frames out of bytes, bytes out of replies.
+//! The broker's side of a connection. It splits received bytes into frames, and serializes responses.
 
 use crate::network::PipeId;
 use bytes::{Buf, Bytes, BytesMut};
@@ -7,7 +7,7 @@ use headwater_node::{Reply, ReplyPart};
 use headwater_protocol::frame::{FrameError, FrameLen, PREFIX_BYTES};
 use std::collections::VecDeque;
 
-/// Longest request that is taken, in bytes.
+/// The maximum request size, in bytes.
 const FRAME_BYTES_MAX: usize = 8 << 20;
 
 /// One connection.
@@ -15,16 +15,16 @@ const FRAME_BYTES_MAX: usize = 8 << 20;
 pub struct ServerConnection {
     pipe: PipeId,
     received: BytesMut,
-    /// Answers that the socket has not taken yet.
+    /// Responses that have not been written to the socket yet.
     outgoing: VecDeque<Reply>,
-    /// Whether the socket takes nothing now, and somebody will look again.
+    /// Whether the socket is full. A retry is scheduled in that case.
     blocked: bool,
     /// Whether another broker has opened it.
     pub(super) is_of_broker: bool,
 }
 
 impl ServerConnection {
-    /// A connection on which nothing has come yet.
+    /// A connection that has received nothing yet.
     pub fn new(pipe: PipeId) -> Self {
         Self {
             pipe,
@@ -35,17 +35,17 @@ impl ServerConnection {
         }
     }
 
-    /// On which pipe it is.
+    /// The connection's pipe.
     pub fn pipe(&self) -> PipeId {
         self.pipe
     }
 
-    /// Takes bytes in.
+    /// Buffers received bytes.
     pub fn receive(&mut self, bytes: &[u8]) {
         self.received.extend_from_slice(bytes);
     }
 
-    /// Takes an answer that is to be sent.
+    /// Queues a response.
     pub fn push(&mut self, reply: Reply) {
         self.outgoing.push_back(reply);
     }
@@ -55,28 +55,28 @@ impl ServerConnection {
         !self.outgoing.is_empty()
     }
 
-    /// Whether the socket takes nothing now.
+    /// Whether the socket is full.
     pub fn is_blocked(&self) -> bool {
         self.blocked
     }
 
-    /// The socket takes nothing for a while, or takes it again.
+    /// Marks the socket as full, or as writable again.
     pub fn block(&mut self, blocked: bool) {
         self.blocked = blocked;
     }
 
-    /// All that is to be sent, as it goes over the wire. Ranges of files are read only here.
+    /// Takes all queued responses as wire bytes. File ranges are read only at this point.
     ///
     /// # Errors
-    /// A file cannot be read, or is shorter than it was said to be.
+    /// A file cannot be read, or is shorter than the response expects.
     pub fn take_outgoing(&mut self) -> Result<Vec<Bytes>, DiskError> {
         self.outgoing.drain(..).map(Self::bytes_of).collect()
     }
 
-    /// The next request, if all of it has come and it may begin.
+    /// The next request, if it is complete and `may_begin` admits it.
     ///
     /// # Errors
-    /// The bytes are no frame.
+    /// The bytes are not a valid frame.
     pub fn next_frame(
         &mut self,
         may_begin: impl FnOnce(&[u8]) -> bool,

@@ -1,4 +1,4 @@
-//! What the controller of a simulated broker sees of the world.
+//! The environment of a simulated broker's controller.
 
 use super::process::Decided;
 use crate::network::PipeId;
@@ -9,55 +9,55 @@ use headwater_controller::{Committed, DiskJob, EndedJob, Surroundings};
 use headwater_node::{Node, Now, Outbox, Ticket};
 use std::sync::Arc;
 
-/// Who waits for a command.
+/// The recipient of a command's result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Waiter {
-    /// Nobody.
+    /// The result is not needed.
     Nobody,
     /// A request.
     Request(Ticket),
-    /// The leaders of this broker, who have asked for other in-sync sets.
+    /// This broker's partition leaders, which requested ISR changes.
     InSync,
-    /// The start of the broker.
+    /// The broker's startup.
     Start,
-    /// The end of the broker: others are to lead what it leads.
+    /// The broker's controlled shutdown.
     Stop,
-    /// Another controller has forwarded the command, by this number.
+    /// Another controller, which forwarded the command on this pipe with this request number.
     Peer(PipeId, u64),
 }
 
-/// The world for the length of one step.
+/// The controller's environment during one step.
 pub struct ControllerWorld<'a> {
     node: &'a Node,
     now: Now,
     random: &'a mut Random,
     out: &'a mut Outbox,
-    /// What the controller asked for in this step.
+    /// The effects that the controller requested in this step.
     pub wishes: Wishes,
 }
 
-/// What a controller asks of its machine.
+/// The effects that a controller requests from its machine.
 #[derive(Default)]
 pub struct Wishes {
-    /// Answers to commands.
+    /// The results of commands.
     pub answers: Vec<(Waiter, Decided)>,
     /// Snapshots that are to be written.
     pub snapshots: Vec<SnapshotJob>,
     /// Messages for other members.
     pub messages: Vec<RaftMessage>,
-    /// Pieces of snapshots that members are to be asked for, by their Raft ids.
+    /// Requests for snapshot chunks, each with the Raft id of the member to ask.
     pub fetches: Vec<(u64, SnapshotRequest)>,
-    /// Work on the folder.
+    /// Disk jobs for the metadata directory.
     pub jobs: Vec<DiskJob>,
 }
 
 impl<'a> ControllerWorld<'a> {
-    /// The world at a time.
+    /// The environment at time `now`.
     pub fn new(node: &'a Node, now: Now, random: &'a mut Random, out: &'a mut Outbox) -> Self {
         Self { node, now, random, out, wishes: Wishes::default() }
     }
 
-    /// Where ids come from.
+    /// The random number generator for ids.
     pub fn random(&mut self) -> &mut Random {
         self.random
     }

@@ -1,4 +1,4 @@
-//! A disk that hangs: the threads that wait for it end no work until the disk is released.
+//! A hung disk. The threads that wait for it finish no work until it is released.
 
 use super::{Alarm, Machine};
 
@@ -8,7 +8,7 @@ impl Machine {
         self.held = Some(Vec::new());
     }
 
-    /// The disk works again. Returns the alarms of the work that has waited.
+    /// Ends the hang. Returns the timers of the work that was blocked.
     pub(crate) fn release_disk(&mut self) -> Vec<Alarm> {
         self.held.take().unwrap_or_default()
     }
@@ -19,7 +19,7 @@ impl Machine {
         Some(self.process.as_mut()?.member()?.leads_quorum())
     }
 
-    /// Keeps an alarm if its work needs a disk that hangs. The node's probe fares the same.
+    /// Holds a timer back if its work needs the hung disk, and returns whether it did. The node's disk probe hangs too.
     pub(super) fn holds_back(&mut self, alarm: Alarm) -> bool {
         if let Some(member) = self.process.as_mut().and_then(|process| process.member()) {
             member.probe.hangs = self.held.is_some();

@@ -1,6 +1,6 @@
-//! The connections between the controllers of a cluster. Each controller connects to every other one, and
-//! asks and is answered over that connection. It connects again when the connection breaks: a port that
-//! refuses it shows that the other process is gone.
+//! The connections between the controllers of a cluster. Each controller connects to every other one, and uses that
+//! connection for its requests and their responses. It reconnects when the connection breaks. A refused connection
+//! shows that the other process is gone.
 
 use super::parcels::{Body, Parcel};
 use super::process::{Line, Output, Step};
@@ -9,14 +9,14 @@ use crate::network::{MachineId, PipeId, Port};
 use bytes::{Bytes, BytesMut};
 use std::collections::BTreeMap;
 
-/// How long a link waits before it connects again, at first and at most, as in the shell.
+/// The initial and the maximum reconnect backoff, as in the shell.
 const PAUSE_MIN: Micros = 50 * MS;
 const PAUSE_MAX: Micros = 500 * MS;
-/// A connection that has lasted so long is made again without a pause, as in the shell.
+/// A connection that has lasted this long is reopened without backoff, as in the shell.
 const LASTED: Micros = 2 * SECOND;
 /// How long connecting may take, as in the shell.
 const CONNECT_TIME_MAX: Micros = 5 * SECOND;
-/// Parcels that may wait for a connection.
+/// The maximum number of messages queued for a connection.
 const WAITING_MAX: usize = 1_024;
 
 /// All connections of one controller.
@@ -24,7 +24,7 @@ const WAITING_MAX: usize = 1_024;
 pub struct Links {
     /// By Raft id.
     peers: BTreeMap<u64, Link>,
-    /// Connections of others to this one, with what has come in part.
+    /// The inbound connections, each with its partly received message.
     accepted: BTreeMap<PipeId, BytesMut>,
 }
 
@@ -32,7 +32,7 @@ pub struct Links {
 struct Link {
     machine: MachineId,
     state: State,
-    /// What is to be sent once there is a connection.
+    /// The messages to send once the connection is open.
     waiting: Vec<Bytes>,
     received: BytesMut,
     pause: Micros,
@@ -49,7 +49,7 @@ enum State {
     Open { pipe: PipeId },
 }
 
-/// A connection to another controller is over, and so are the questions that were asked over it.
+/// A connection to another controller has ended, and its in-flight requests have failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Broken {
     /// The other controller's Raft id.
@@ -76,7 +76,7 @@ impl Links {
         self.peers.keys().copied().collect()
     }
 
-    /// Sends something to another controller. Without room it is dropped.
+    /// Queues a message for another controller, or drops it if the queue is full.
     pub fn send(&mut self, to: u64, number: u64, body: Body) {
         let Some(link) = self.peers.get_mut(&to) else { return };
         link.is_used = true;
@@ -85,7 +85,7 @@ impl Links {
         }
     }
 
-    /// Hands over what can be sent, and connects where that is due.
+    /// Sends the queued messages, and opens the connections that are due.
     pub fn flush(&mut self, now: Micros, step: &mut Step) {
         for (&peer, link) in &mut self.peers {
             match link.state {
@@ -104,7 +104,7 @@ impl Links {
         }
     }
 
-    /// Time has passed: gives up connections that do not come about.
+    /// Times out overdue connection attempts.
     pub fn tick(&mut self, now: Micros, step: &mut Step) -> Vec<Broken> {
         let mut broken = Vec::new();
         for (&peer, link) in &mut self.peers {
@@ -119,14 +119,14 @@ impl Links {
         broken
     }
 
-    /// A connection that was asked for is under way.
+    /// Records the pipe of a connection attempt that has started.
     pub fn connecting(&mut self, peer: u64, pipe: PipeId, now: Micros) {
         if let Some(link) = self.peers.get_mut(&peer) {
             link.state = State::Opening { pipe, until: now + CONNECT_TIME_MAX };
         }
     }
 
-    /// A connection is there.
+    /// Handles an established connection.
     pub fn connected(&mut self, pipe: PipeId) {
         let opening = |link: &&mut Link| link.pipe() == Some(pipe);
         if let Some(link) = self.peers.values_mut().find(opening) {
@@ -139,8 +139,8 @@ impl Links {
         self.accepted.insert(pipe, BytesMut::new());
     }
 
-    /// Bytes came. Gives the parcels that are whole, with the sender's Raft id where this controller has
-    /// asked it.
+    /// Handles received bytes. Returns the complete messages, with the sender's Raft id if this controller opened the
+    /// connection.
     pub fn receive(&mut self, pipe: PipeId, bytes: &[u8]) -> Vec<(Option<u64>, Parcel)> {
         let (peer, received) = match self.accepted.get_mut(&pipe) {
             Some(received) => (None, received),
@@ -183,7 +183,7 @@ impl Link {
 
     fn end(&mut self, now: Micros) {
         self.received.clear();
-        // Raft sends again, and questions have failed.
+        // Drop the queue, because Raft retransmits its messages, and the other requests have failed.
         self.waiting.clear();
         if now.saturating_sub(self.begun) > LASTED {
             self.pause = PAUSE_MIN;

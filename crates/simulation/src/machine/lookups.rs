@@ -1,4 +1,4 @@
-//! Reads a damaged log on a copy of the disk. Clients would hardly ask for the few offsets that show a fault.
+//! Reads a damaged log on a copy of the disk, because clients would rarely fetch the few offsets that reveal a bug.
 
 use super::Machine;
 use crate::agenda::Micros;
@@ -8,8 +8,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 impl Machine {
-    /// Reads the log of an index, in which `restored_bit` is flipped back. Returns where the answer to each offset begins, or
-    /// `None` if the log cannot be read.
+    /// Reads the log that an index belongs to, with `restored_bit` flipped back. Returns the first offset that a read
+    /// of each offset returns, or `None` if the log cannot be read.
     pub(crate) fn lookups(
         &self,
         index: &Path,
@@ -28,14 +28,15 @@ impl Machine {
         })?
     }
 
-    /// Whether the next broker would take a damaged log for sound until it reads that place, if this one were killed now.
+    /// Whether the broker would forget this damage if it were killed now, and treat the log as healthy until it reads
+    /// that offset again.
     pub(crate) fn would_forget(&self, damage: &Damage, now: Micros) -> bool {
         let forgets = |log: &Log| {
             log.damage().is_none()
                 && look_up(log, damage.offset).is_none()
                 && log.damage().is_some()
         };
-        // A full or failing disk takes no note.
+        // The broker cannot record the damage on a full or failing disk.
         self.is_sound()
             && self.doom.is_none()
             && self.with_log_of(self.disk.crash(|_| Fate::Kept), &damage.file, now, forgets)

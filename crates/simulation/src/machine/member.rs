@@ -1,6 +1,6 @@
-//! The controller of a machine whose quorum has other voters, and the broker's place in that cluster. It does
-//! what the shells of the controller and the broker do: the first start, commands for the active controller,
-//! joining, heartbeats, and handing over before a stop.
+//! The controller of a machine in a quorum of several voters, and the broker's membership in that cluster. It replaces
+//! the shells of the controller and the broker for the first start, command forwarding, registration, heartbeats and
+//! controlled shutdown.
 
 mod joining;
 mod left_behind;
@@ -40,52 +40,52 @@ const FULL_RETRY: Micros = 500 * MS;
 const LEADER_WAIT: Micros = 10 * SECOND;
 /// How long a forwarded command may take, as in the shell.
 const FORWARD_TIME_MAX: Micros = 30 * SECOND;
-/// How long any other question may take, as in the shell.
+/// The timeout of all other requests to a peer, as in the shell.
 const ANSWER_TIME_MAX: Micros = 2 * SECOND;
-/// How long an answer waits for this node's own metadata, as in the shell.
+/// How long a command's result waits for this node's own metadata to catch up, as in the shell.
 const APPLY_TIME_MAX: Micros = 5 * SECOND;
-/// How soon the next heartbeat follows where the broker is not active, as in the shell.
+/// The heartbeat interval while the broker is not active, as in the shell.
 const BEAT_SOON: Micros = 100 * MS;
 /// How long a broker that stops waits until others have taken over, as in the shell.
 const HAND_OVER_TIME_MAX: Micros = 3 * SECOND;
 /// How long an active controller that stops waits until another one is active, as in the shell.
 const ELECTION_TIME_MAX: Micros = SECOND;
 
-/// What a member acts with.
+/// The context in which a member runs.
 pub struct Hands<'a> {
     /// The broker.
     pub node: &'a Node,
     /// The time.
     pub now: Micros,
-    /// What the machine's clocks say.
+    /// The time according to the machine's clocks.
     pub told: Now,
-    /// Chance.
+    /// The random number generator.
     pub random: &'a mut Random,
-    /// What the node asks for.
+    /// The effects that the node requests.
     pub out: &'a mut Outbox,
-    /// What the process asks for.
+    /// The effects that the process requests.
     pub step: &'a mut Step,
 }
 
-/// The controller of one machine of several.
+/// The controller of one machine in a cluster.
 pub struct Member {
     raft_id: u64,
     stage: Stage,
-    /// What other voters are told of this node's folder.
+    /// The report on this node's metadata directory that other voters receive.
     report: Report,
     links: Links,
-    /// Questions under way, by their numbers.
+    /// The in-flight requests to peers, by request number.
     asked: BTreeMap<u64, Asked>,
     last_number: u64,
-    /// Commands that have to be decided here or elsewhere.
+    /// Commands that wait to be executed locally or forwarded.
     requests: VecDeque<Request>,
-    /// Answers that wait until this node's own metadata includes the decision.
+    /// Command results that wait until this node's own metadata includes the change.
     held: Vec<Held>,
-    /// Answers for requests.
+    /// Command results for parked requests.
     answers: Vec<(Ticket, Decided)>,
-    /// The newest wishes of this broker's leaders for in-sync sets, until they are answered.
+    /// This broker's latest AlterPartition command, until its result arrives.
     in_sync_asked: Option<AlterPartition>,
-    /// Until when such wishes are held back.
+    /// AlterPartition commands are delayed until this time.
     wishes_held_until: Micros,
     joining: Joining,
     registration: RegisterBroker,
@@ -99,17 +99,17 @@ pub struct Member {
     leaving: Option<Leaving>,
 }
 
-/// What a broker that stops waits for, and until when.
+/// The stage of a controlled shutdown, with its deadline.
 #[derive(Clone, Copy, Debug)]
 enum Leaving {
-    /// Others are to lead its partitions.
+    /// Waits for other brokers to take over the partition leaderships.
     Partitions(Micros),
-    /// Another controller is to be active.
+    /// Waits for another controller to become active.
     Quorum(Micros),
 }
 
 enum Stage {
-    /// It agrees with the others on the first voters.
+    /// The controller is agreeing with the others on the initial voters.
     Agrees(Box<(FirstStart, VoterFolder, ControllerOptions)>),
     Votes(Box<Driver<Waiter>>),
 }
@@ -122,7 +122,7 @@ struct Asked {
 
 enum Question {
     Report,
-    /// To the member with this Raft id.
+    /// A request for a snapshot chunk from the member with this Raft id.
     Piece(u64),
     Command(Request),
     Session,
@@ -131,9 +131,9 @@ enum Question {
 struct Request {
     waiter: Waiter,
     command: Command,
-    /// Until when it waits for an active controller.
+    /// The deadline for finding an active controller.
     until: Micros,
-    /// When it is to be tried.
+    /// The earliest time of the next attempt.
     not_before: Micros,
 }
 
@@ -144,25 +144,25 @@ struct Held {
     outcome: Decided,
 }
 
-/// How a member is started.
+/// The settings for starting a member.
 pub struct MemberStart {
-    /// For the driver.
+    /// The options of the controller's driver.
     pub options: ControllerOptions,
     /// The other voters, by their Raft ids.
     pub peers: Vec<(u64, MachineId)>,
-    /// What makes the broker known.
+    /// The broker's registration command.
     pub registration: RegisterBroker,
     /// Time between heartbeats.
     pub beat_every: Micros,
-    /// How long a broker may be silent.
+    /// The broker's session timeout.
     pub session: Micros,
 }
 
 impl Member {
-    /// Opens the metadata folder. A voter whose first start is over votes at once.
+    /// Opens the metadata directory. A voter that has completed its first start votes at once.
     ///
     /// # Errors
-    /// The folder cannot be used.
+    /// The directory cannot be used.
     pub fn open(start: MemberStart, hands: &mut Hands<'_>) -> Result<Self, String> {
         let MemberStart { options, peers, registration, beat_every, session } = start;
         let new = (Uuid::from_random(hands.random.bytes()), options.initialize.cluster_id.clone());
@@ -216,12 +216,12 @@ impl Member {
         &mut self.links
     }
 
-    /// Answers that have come for requests.
+    /// Takes the command results for parked requests.
     pub fn take_answers(&mut self) -> Vec<(Ticket, Decided)> {
         std::mem::take(&mut self.answers)
     }
 
-    /// Takes a command for the active controller.
+    /// Queues a command for the active controller.
     pub fn submit(&mut self, waiter: Waiter, command: Command, now: Micros) {
         let mut not_before = now;
         if let (Waiter::InSync, Command::AlterPartition(asked)) = (waiter, &command) {
@@ -231,12 +231,12 @@ impl Member {
         self.requests.push_back(Request { waiter, command, until: now + LEADER_WAIT, not_before });
     }
 
-    /// Wishes for in-sync sets that come from now on wait until then.
+    /// Delays all new AlterPartition commands until `until`.
     pub fn hold_wishes(&mut self, until: Micros) {
         self.wishes_held_until = until;
     }
 
-    /// Asks others to lead what this broker leads; [`Output::Stopped`] says when the process may end.
+    /// Starts a controlled shutdown. [`Output::Stopped`] signals when the process may end.
     pub fn hand_over(&mut self, hands: &mut Hands<'_>) {
         if self.leaving.is_some() {
             return;
@@ -254,7 +254,7 @@ impl Member {
         self.work(hands);
     }
 
-    /// Has another controller be active, if this one is.
+    /// Transfers the quorum's leadership if this controller is active.
     fn hand_over_quorum(&mut self, hands: &mut Hands<'_>) {
         let is_active = match &mut self.stage {
             Stage::Agrees(_) => false,
@@ -267,7 +267,7 @@ impl Member {
         self.drive(hands, |_, _| Ok(()));
     }
 
-    /// Goes on with the stop when what it waits for has happened, or takes too long.
+    /// Advances the shutdown when its current stage has completed or timed out.
     fn leave(&mut self, hands: &mut Hands<'_>) {
         match self.leaving {
             Some(Leaving::Partitions(until)) if until <= hands.now => self.hand_over_quorum(hands),
@@ -285,7 +285,7 @@ impl Member {
         }
     }
 
-    /// A tick has passed.
+    /// Handles one controller tick.
     pub fn tick(&mut self, hands: &mut Hands<'_>) {
         let now = hands.now;
         for broken in self.links.tick(now, hands.step) {
@@ -315,7 +315,7 @@ impl Member {
         hands.step.todo.push((CONTROLLER_TICK, Todo::ControllerTick));
     }
 
-    /// Carries out what waits.
+    /// Processes the pending commands, results and messages.
     pub fn work(&mut self, hands: &mut Hands<'_>) {
         let requests = std::mem::take(&mut self.requests);
         for request in requests {
@@ -334,7 +334,7 @@ impl Member {
         self.links.flush(hands.now, hands.step);
     }
 
-    /// Has the driver do something, and hands on what it asks for.
+    /// Calls `act` on the driver, and carries out the resulting effects.
     fn drive(
         &mut self,
         hands: &mut Hands<'_>,
@@ -374,14 +374,14 @@ impl Member {
         }
     }
 
-    /// Work on the folder is due: it is done now.
+    /// Runs a disk job for the metadata directory that is now due.
     pub fn run_job(&mut self, job: DiskJob, hands: &mut Hands<'_>) {
         let ended = job.run();
         self.drive(hands, |driver, world| driver.job_ended(ended, world));
         self.work(hands);
     }
 
-    /// A snapshot is written.
+    /// Writes a metadata snapshot.
     pub fn write_snapshot(&mut self, job: SnapshotJob, hands: &mut Hands<'_>) {
         let (written, now_ms) = (job.run(), hands.told.wall_ms);
         self.drive(hands, |driver, _| {
@@ -391,7 +391,7 @@ impl Member {
         self.work(hands);
     }
 
-    /// Has a command decided here, or by the controller that is active.
+    /// Executes a command locally, or forwards it to the active controller.
     fn decide(&mut self, request: Request, hands: &mut Hands<'_>) {
         let now = hands.now;
         let Stage::Votes(driver) = &self.stage else {
@@ -447,11 +447,11 @@ impl Member {
         }
     }
 
-    /// Says that the broker lives, if that is due.
+    /// Sends a broker heartbeat if one is due.
     fn beat(&mut self, hands: &mut Hands<'_>) {
         let now = hands.now;
         let is_asked = self.asked.values().any(|asked| matches!(asked.what, Question::Session));
-        // A broker that was frozen learns from its metadata that it is fenced, and says that it lives.
+        // A broker that was paused learns from its metadata that it is fenced, and sends a heartbeat at once.
         let is_fenced = || {
             let view = hands.node.view();
             view.image.broker(hands.node.me()).is_none_or(|own| own.fenced)
@@ -484,7 +484,7 @@ impl Member {
         self.beat_at = now + if is_active { self.beat_every } else { BEAT_SOON };
     }
 
-    /// Asks another controller.
+    /// Sends a request to another controller.
     fn ask(&mut self, peer: u64, what: Question, body: Body, now: Micros) {
         let peer = link_of(peer);
         self.last_number += 1;
@@ -496,7 +496,7 @@ impl Member {
         self.links.send(peer, self.last_number, body);
     }
 
-    /// A connection to another controller is over.
+    /// Handles the end of a connection to another controller.
     pub fn broken(&mut self, broken: Broken, now: Micros) {
         let Broken { peer, is_refused } = broken;
         let lost = self.asked.iter().filter(|(_, asked)| asked.peer == peer);
@@ -508,7 +508,7 @@ impl Member {
         }
     }
 
-    /// A question gets no answer. `is_refused`: nobody has heard it.
+    /// Handles a request that gets no response. If `is_refused`, the peer never received it.
     fn unanswered(&mut self, number: u64, is_refused: bool, now: Micros) {
         let Some(Asked { what, .. }) = self.asked.remove(&number) else { return };
         match what {
@@ -524,12 +524,12 @@ impl Member {
         }
     }
 
-    /// A command was certainly not taken: it is tried again.
+    /// Retries a command that definitely was not executed.
     fn again(&mut self, request: Request, now: Micros) {
         self.requests.push_back(Request { not_before: now + 50 * MS, ..request });
     }
 
-    /// Bytes came from another controller.
+    /// Handles bytes from another controller.
     pub fn receive(&mut self, pipe: PipeId, bytes: &[u8], hands: &mut Hands<'_>) {
         for (peer, parcel) in self.links.receive(pipe, bytes) {
             let Parcel { number, body } = parcel;
@@ -541,7 +541,7 @@ impl Member {
         self.work(hands);
     }
 
-    /// Another controller wants something.
+    /// Handles a request from another controller.
     fn serve(&mut self, pipe: PipeId, number: u64, body: Body, hands: &mut Hands<'_>) {
         let reply = match body {
             Body::AskReport(asking) => match &mut self.stage {
@@ -622,7 +622,7 @@ impl Member {
         }
     }
 
-    /// Goes on with the first start, and votes once it is over.
+    /// Advances the first start, and begins to vote once it is complete.
     fn agree(&mut self, hands: &mut Hands<'_>) -> Result<(), String> {
         let Stage::Agrees(parts) = &mut self.stage else { return Ok(()) };
         let (first_start, folder, options) = &mut **parts;
@@ -666,10 +666,10 @@ impl Member {
         Ok(())
     }
 
-    /// Ends cleanly; all work on the folder has ended before.
+    /// Closes the controller cleanly. All disk jobs on the metadata directory must have finished.
     ///
     /// # Errors
-    /// Something cannot be written.
+    /// A write failed.
     pub fn close(&mut self) -> Result<(), String> {
         match &mut self.stage {
             Stage::Votes(driver) => driver.close().map_err(|error| error.to_string()),
@@ -689,7 +689,7 @@ fn no_leader() -> CommandError {
     CommandError::new(ErrorCode::NotController, "There is no active controller at present.")
 }
 
-/// The link to a member is named by the Raft id of its node's first folder.
+/// The key of the link to a member: the Raft id of its node's first metadata directory.
 fn link_of(raft_id: u64) -> u64 {
     raft_id_of(VoterStatus { raft_id, log_end: EndOffset(0) }.node())
 }

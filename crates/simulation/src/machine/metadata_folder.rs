@@ -1,4 +1,4 @@
-//! Faults of a machine's metadata folder, and the repairs that the docs tell an operator to make.
+//! Faults of a machine's metadata directory, and the repairs that the docs tell an operator to make.
 
 use super::Machine;
 use crate::agenda::Micros;
@@ -16,17 +16,17 @@ use std::sync::Arc;
 const SLOT_BYTES: u64 = 44;
 const SLOT_DISTANCE: u64 = 4_096;
 
-/// Damage to a metadata folder, by the duty of the next start.
+/// Damage to a metadata directory, classified by how the next startup must react.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MetadataDamage {
     /// The node must refuse to start.
     Entry,
-    /// The node may refuse, if it has no older snapshot with a longer log.
+    /// The node may refuse to start, unless it has an older snapshot with a longer log.
     Snapshot,
 }
 
 impl Machine {
-    /// Changes a bit of the metadata folder, while no broker runs. Returns its place in words.
+    /// Flips a bit in the metadata directory while no broker runs. Returns a description of its position.
     pub(crate) fn damage_metadata(&mut self, random: &mut Random) -> Option<String> {
         self.replace_disk(self.disk.crash(|_| Fate::Kept));
         let (path, bit) = match random.below(4) {
@@ -69,7 +69,7 @@ impl Machine {
         Some(index)
     }
 
-    /// Removes the metadata folder, while no broker runs. The partitions stay.
+    /// Removes the metadata directory while no broker runs. The partitions stay.
     pub(crate) fn remove_metadata(&mut self) -> Result<(), DiskError> {
         self.disk.run(&DiskTask::RemoveFolder(self.metadata_folder()))?;
         self.replace_disk(self.disk.crash(|_| Fate::Kept));

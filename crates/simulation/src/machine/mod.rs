@@ -49,7 +49,7 @@ use std::sync::Arc;
 
 /// How long a sync usually takes.
 const SYNC_TIME: Micros = 230;
-/// The same while a disk is slow.
+/// How long a sync usually takes while the disk is slow.
 const SLOW_SYNC_TIME: Micros = 300 * MS;
 /// How long the controller takes at most while a disk is slow: longer than requests wait for it.
 pub const SLOW_COMMANDS_TIME: Micros = 9 * SECOND;
@@ -63,50 +63,50 @@ pub struct MachineConfig {
     pub id: MachineId,
     /// The broker's configuration.
     pub server: Arc<ServerConfig>,
-    /// Workers of the broker.
+    /// The number of the broker's workers.
     pub workers: u16,
-    /// Bytes of each of a folder's two journal files.
+    /// The size of each of a log directory's two journal files, in bytes.
     pub journal_bytes: u64,
     /// Entries of the metadata log after which a snapshot is due.
     pub snapshot_entries: u64,
 }
 
-/// Work that one of the broker's threads does; it may tell a request of its outcome.
+/// A task for one of the broker's threads. It may wake a parked request with its outcome.
 pub type Errand = Box<dyn FnOnce(&mut Outbox) -> Option<(Ticket, Wake)>>;
 
-/// What a broker has to do later.
+/// Scheduled work of a broker.
 pub enum Todo {
-    /// The node is told the time.
+    /// The node's periodic tick.
     Tick,
     /// Retention, deletions, checkpoints.
     Housekeeping,
-    /// A worker reads its mail.
+    /// A worker processes the wake-ups in its mailbox.
     Mail(usize),
-    /// A deadline of a worker's requests has come.
+    /// A parked request of a worker reaches its deadline.
     Deadline(usize),
-    /// The controller decides.
+    /// The controller processes the queued commands.
     Commands,
-    /// A socket takes bytes again.
+    /// A socket becomes writable again.
     Unblocked(usize, ConnectionId),
-    /// The disk does what was submitted to it.
+    /// The disk runs a submitted task.
     DiskTask(u64, DiskTask),
-    /// The node learns of it.
+    /// The node receives the completion of a disk task.
     DiskDone(Completion),
-    /// Something is due at the groups that are kept in a partition.
+    /// A timer fires for the groups that are stored in this partition.
     Attend(i32),
     /// Other work that the node has scheduled.
     Due(headwater_node::Due),
-    /// Another thread does something.
+    /// A task runs on another thread.
     Errand(Errand),
-    /// A tick of the controller has passed, where it has peers.
+    /// A tick of a controller that has peers.
     ControllerTick,
-    /// The disk does what such a controller wants.
+    /// The disk runs a job of a controller that has peers.
     ControllerJob(DiskJob),
     /// A snapshot of the metadata is written.
     Snapshot(SnapshotJob),
     /// There may be something to fetch from a leader.
     Replicate(BrokerId),
-    /// Something is due on a connection to another broker.
+    /// A timer fires for a connection to another broker.
     Lane(Lane),
 }
 
@@ -147,19 +147,19 @@ impl std::fmt::Debug for Todo {
     }
 }
 
-/// What a machine is to do at some time; names a [`Todo`], or the start of a broker.
+/// A timer of a machine. It runs a [`Todo`], or starts the broker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Alarm {
-    /// Something that the broker of this life has to do.
+    /// Scheduled work of one incarnation of the broker.
     Todo {
-        /// Of which life.
+        /// The incarnation that scheduled the work.
         life: u32,
-        /// Which one.
+        /// The number of the `Todo`.
         number: u64,
     },
     /// The broker is started, if none runs.
     Start {
-        /// After which life.
+        /// The incarnation after which the broker starts.
         life: u32,
     },
 }
@@ -167,44 +167,44 @@ pub enum Alarm {
 /// How a broker ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// It is killed; the machine runs on, and what was written is there.
+    /// The process is killed. The machine keeps running, so all written data survives.
     Kill,
-    /// The machine loses power: what was not synced may be there, or not, or in part.
+    /// The machine loses power. Unsynced data may survive fully, partly or not at all.
     PowerCut {
-        /// What becomes of it.
+        /// The seed that decides which unsynced data survives.
         seed: u64,
     },
-    /// It is asked to stop.
+    /// The broker shuts down cleanly.
     Stop,
 }
 
-/// A broker's life is over.
+/// The end of a broker process.
 #[derive(Clone, Debug)]
 pub struct Ended {
-    /// How.
+    /// How the process ended.
     pub end: End,
-    /// Why, if it was its own doing.
+    /// The reason, if the process exited by itself.
     pub why: Option<String>,
-    /// Whether its disk had failed it.
+    /// Whether a sync failure had been injected into its disk.
     pub lied: bool,
 }
 
-/// What a step of a machine asks of the world.
+/// The effects of one step of a machine.
 #[derive(Debug, Default)]
 pub struct Reaction {
     /// Bytes to be sent, and connections to be closed.
     pub outputs: Vec<Output>,
-    /// What is to be done when.
+    /// The timers to schedule, with their times.
     pub alarms: Vec<(Micros, Alarm)>,
-    /// The broker's life is over.
+    /// Set if the broker process has ended.
     pub ended: Option<Ended>,
-    /// What whoever runs the broker would read in its log.
+    /// The events that an operator would see in the broker's log.
     pub facts: Vec<Fact>,
     /// Rules that were broken, and how.
     pub broken: Vec<(&'static str, String)>,
     /// Copies of the messages that the controller has sent.
     pub raft_messages: Vec<RaftMessage>,
-    /// Requests for in-sync sets and answered fetches, for the invariants.
+    /// ISR change requests and successful follower fetches, for the invariants.
     pub observed: Vec<Observed>,
 }
 
@@ -213,39 +213,39 @@ pub struct Machine {
     config: MachineConfig,
     disk: MemoryDisk,
     clock: Clock,
-    /// Counts the broker's lives.
+    /// Identifies the broker's incarnation. It rises with each start and each end.
     life: u32,
     process: Option<Process>,
     /// Boxed, because a map moves its values at each change.
     todos: BTreeMap<u64, Box<Todo>>,
     todo_number: u64,
-    /// How it ends at the disk operation that was planned, and how long it is down then.
+    /// The crash that is planned for a disk operation, and the downtime after it.
     doom: Option<(End, Micros)>,
-    /// How the next start ends, at a disk operation of it.
+    /// The crash that is planned for the next startup, and the disk operation at which it happens.
     doomed_start: Option<(End, u64)>,
     slow_until: Micros,
     /// While the disk hangs: the work that waits for it.
     held: Option<Vec<Alarm>>,
     paused_until: Micros,
     random: Random,
-    /// What the last start failed with.
+    /// The error of the last failed start.
     refused: Option<String>,
-    /// The number of a sync that has failed, or will. Then the system may show more than the disk holds. So each end of the
-    /// broker brings the machine back with its disk alone.
+    /// The number of a sync that has failed or will fail. After that the page cache may hold more than the disk. So
+    /// however the broker ends, the machine restarts with only the disk's contents.
     failing_sync: Option<u64>,
     /// How many syncs have failed before that one.
     failed_syncs: u64,
     /// Bytes that the disk may hold, while it is nearly full.
     capacity: Option<u64>,
-    /// Whether it was told that a folder has failed.
+    /// Whether the failure of a log directory was already reported.
     told_of_failure: bool,
-    /// While the broker hands over before it stops: how long it is down then.
+    /// During a controlled shutdown, the downtime that follows it.
     stops_for: Option<Micros>,
-    /// Partitions in whose replicas here bits were changed, while other machines kept good copies.
+    /// The partitions whose local replicas were damaged, while other machines kept good copies.
     decayed: Vec<Damage>,
-    /// The files of its log folders in which bits were changed.
+    /// The damaged files in the machine's log directories.
     decayed_files: Vec<PathBuf>,
-    /// The damage to the metadata folder since the last start.
+    /// The damage to the metadata directory since the last start.
     metadata_damage: Option<MetadataDamage>,
     peaks: accounts::Peaks,
 }
@@ -290,7 +290,7 @@ impl Machine {
         &self.clock
     }
 
-    /// Sets the wall clock: so far from the true time, in ms.
+    /// Sets the wall clock's offset from the true time, in ms.
     pub fn set_clock(&mut self, offset_ms: i64) {
         self.clock.set(offset_ms);
     }
@@ -310,11 +310,11 @@ impl Machine {
         self.process.as_ref().is_some_and(|process| process.serves() && process.is_voter())
     }
 
-    /// Replaces the disk by an empty one, while no broker runs. If `keeps_metadata` and there is a second log folder,
-    /// only that folder is emptied. Returns whether the metadata is lost.
+    /// Replaces the disk with an empty one while no broker runs. If `keeps_metadata` is set and there is a second log
+    /// directory, only that directory is emptied. Returns whether the metadata is lost.
     ///
     /// # Errors
-    /// The folder cannot be removed.
+    /// The directory cannot be removed.
     pub fn empty(&mut self, keeps_metadata: bool) -> Result<bool, DiskError> {
         let only = self.config.server.log_dirs.get(1).filter(|_| keeps_metadata);
         let loses_metadata = only.is_none();
@@ -329,7 +329,7 @@ impl Machine {
         Ok(loses_metadata)
     }
 
-    /// Changes bits in any replicas, while no broker runs.
+    /// Flips bits in random replicas while no broker runs.
     pub fn decay(&mut self, bits: u64, random: &mut Random) -> Rotten {
         let before: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Kept));
         let mut rotten = faults::decay(&self.disk, bits, random);
@@ -356,17 +356,19 @@ impl Machine {
         self.decayed.iter().any(|one| one.topic == topic && one.partition == partition.0)
     }
 
-    /// Whether it has damaged any file.
+    /// Whether `decay` has damaged any file.
     pub fn decays(&self) -> bool {
         !self.decayed_files.is_empty()
     }
 
-    /// Whether it has damaged the journal or a checkpoint of a log folder. Those also speak of logs without files.
+    /// Whether `decay` has damaged the journal or a checkpoint of a log directory. These also refer to logs that have
+    /// no files.
     pub(crate) fn has_decayed_folder(&self, folder: &Path) -> bool {
         self.decayed_files.iter().any(|file| file.parent() == Some(folder))
     }
 
-    /// Whether a file lies in a folder whose topic id it has damaged. A broker never removes the folder of an unknown topic.
+    /// Whether a file is in a partition directory whose topic id `decay` has damaged. A broker never removes the
+    /// directory of an unknown topic.
     pub(crate) fn may_be_stray(&self, file: &Path) -> bool {
         self.decays() && self.decayed_files.contains(&file.with_file_name("partition.metadata"))
     }
@@ -376,12 +378,12 @@ impl Machine {
         &self.config
     }
 
-    /// How many brokers have run here.
+    /// The broker's incarnation counter. It rises with each start and each end.
     pub fn life(&self) -> u32 {
         self.life
     }
 
-    /// What the last start failed with, if it did.
+    /// The error of the last start, if it failed.
     pub fn refused(&self) -> Option<&str> {
         self.refused.as_deref()
     }
@@ -396,12 +398,12 @@ impl Machine {
         self.failed_syncs + u64::from(self.failing_sync.is_some_and(|one| one < self.disk.syncs()))
     }
 
-    /// A sync fails, so many from now, if a broker runs.
+    /// Makes a sync fail after `syncs` further ones, if a broker runs.
     pub fn fail_sync(&mut self, syncs: u64) {
         if self.process.is_none() {
             return;
         }
-        // Else it could be killed in between, and started on what is not on the disk.
+        // Cancel planned crashes. Otherwise the broker could be killed, and restart with data that is not on the disk.
         let _ = self.take_doom();
         self.doomed_start = None;
         let number = self.disk.syncs() + syncs;
@@ -410,7 +412,7 @@ impl Machine {
         self.failing_sync = Some(number);
     }
 
-    /// The disk has so much room left, or as much as it likes.
+    /// Limits the disk's free space to `room` bytes. `None` removes the limit.
     pub fn limit_room(&mut self, room: Option<u64>) {
         self.disk.plan_failures(|plan| plan.capacity_bytes = None);
         let space = self.disk.space(Path::new("/")).unwrap_or_default();
@@ -425,23 +427,23 @@ impl Machine {
         !self.lies() && self.capacity.is_none()
     }
 
-    /// Syncs take long until then.
+    /// Makes syncs slow until `until`.
     pub fn slow_disk(&mut self, until: Micros) {
         self.slow_until = self.slow_until.max(until);
     }
 
-    /// The broker does nothing until then.
+    /// Pauses the broker until `until`.
     pub fn pause(&mut self, until: Micros) {
         self.paused_until = self.paused_until.max(until);
     }
 
-    /// Until when the broker does nothing, if it does nothing now.
+    /// The end of the pause, if the broker is paused.
     pub fn paused_until(&self, now: Micros) -> Option<Micros> {
         Some(self.paused_until).filter(|until| *until > now)
     }
 
-    /// Ends the faults of the machine, but not their effects. A pause runs to its end, because the machine's timers are put off
-    /// until then: the broker would answer requests while its clock stands still.
+    /// Ends the machine's faults, but not their effects. A pause runs to its end, because the machine's timers are
+    /// postponed until then. Otherwise the broker would answer requests while its clock stands still.
     pub fn heal(&mut self) {
         self.slow_until = 0;
         self.capacity = None;
@@ -450,7 +452,7 @@ impl Machine {
         self.disk.plan_failures(|plan| *plan = headwater_log::FailurePlan::default());
     }
 
-    /// The broker ends like this in the middle of what it does: at this disk operation from now.
+    /// Plans a crash of the broker after `operations` further disk operations.
     pub fn doom(&mut self, end: End, operations: u64, down: Micros) {
         if self.process.is_some() && self.doom.is_none() {
             let from = self.disk.operations().saturating_add(operations);
@@ -459,31 +461,31 @@ impl Machine {
         }
     }
 
-    /// The broker's next start ends like this, at a disk operation of it.
+    /// Plans a crash during the broker's next startup, after `operations` disk operations.
     pub fn doom_start(&mut self, end: End, operations: Option<u64>) {
         let may = !self.lies();
         self.doomed_start = operations.filter(|_| may).map(|operations| (end, operations));
     }
 
-    /// The end that was planned and has not come; it is planned no more.
+    /// Cancels and returns a planned crash that has not happened yet.
     pub fn take_doom(&mut self) -> Option<(End, Micros)> {
         self.disk.plan_failures(|plan| plan.all_from = None);
         self.doom.take()
     }
 
-    /// Somebody connects; whether anybody is there.
+    /// Handles an incoming connection. Returns whether the port is open.
     pub fn accept(&mut self, pipe: PipeId, port: Port, peer: u8) -> bool {
         self.process.as_mut().is_some_and(|process| process.accept(pipe, port, peer))
     }
 
-    /// A connection to another machine is under way.
+    /// Records the pipe of a connection attempt to another machine.
     pub fn connecting(&mut self, line: Line, pipe: PipeId, now: Micros) {
         if let Some(process) = &mut self.process {
             process.connecting(line, pipe, now);
         }
     }
 
-    /// A connection to another machine is there.
+    /// Handles an established connection to another machine.
     pub fn connected(&mut self, pipe: PipeId, to: MachineId, now: Micros) -> Reaction {
         let mut step = Step::default();
         if let Some(process) = &mut self.process {
@@ -492,7 +494,7 @@ impl Machine {
         self.after(step, now)
     }
 
-    /// Bytes come on a connection.
+    /// Handles bytes received on a connection.
     pub fn receive(&mut self, pipe: PipeId, bytes: &Bytes, now: Micros) -> Reaction {
         let mut step = Step::default();
         if let Some(process) = &mut self.process {
@@ -501,7 +503,7 @@ impl Machine {
         self.after(step, now)
     }
 
-    /// A connection is gone, or was refused.
+    /// Handles a connection that was closed or refused.
     pub fn closed(&mut self, pipe: PipeId, now: Micros) -> Reaction {
         let mut step = Step::default();
         if let Some(process) = &mut self.process {
@@ -510,7 +512,7 @@ impl Machine {
         self.after(step, now)
     }
 
-    /// Something that was announced is due.
+    /// Handles a timer that has fired.
     pub fn ring(&mut self, alarm: Alarm, now: Micros) -> Reaction {
         let mut step = Step::default();
         match alarm {
@@ -531,7 +533,7 @@ impl Machine {
         self.after(step, now)
     }
 
-    /// What an alarm is for, in a word.
+    /// A short description of a timer.
     pub fn describe(&self, alarm: Alarm) -> String {
         match alarm {
             Alarm::Start { .. } => "start".to_owned(),
@@ -577,11 +579,11 @@ impl Machine {
         self.after(step, now)
     }
 
-    /// A broker does not start.
+    /// Handles a failed start of the broker.
     fn refuse(&mut self, reason: String, now: Micros) -> Reaction {
         let mut reaction = Reaction::default();
         if reason.contains("move the directory") && self.metadata_damage.take().is_some() {
-            // The operator moves the folder away, as the error says.
+            // The operator moves the directory away, as the error advises.
             self.replace_disk(self.disk.kill());
             let error = self.remove_metadata().err();
             reaction
@@ -607,7 +609,7 @@ impl Machine {
         self.config.server.other_voters().next().is_none()
     }
 
-    /// Asks the broker to stop. Where others have to take over before, it ends a while later.
+    /// Asks the broker to stop. If it needs a controlled shutdown first, it ends a while later.
     pub fn stop(&mut self, down: Micros, now: Micros) -> Reaction {
         let mut step = Step::default();
         if let Some(process) = &mut self.process
@@ -619,7 +621,7 @@ impl Machine {
         self.end(End::Stop, down, now)
     }
 
-    /// Ends the broker's life now.
+    /// Ends the broker process now.
     pub fn end(&mut self, end: End, down: Micros, now: Micros) -> Reaction {
         let mut reaction = Reaction::default();
         let end = match end {
@@ -647,7 +649,7 @@ impl Machine {
                 if let Some(process) = process
                     && let Err(error) = process.stop(todos.collect(), &self.clock, now, &mut step)
                 {
-                    // A log that cannot be opened leaves its folder without the proof of a clean stop.
+                    // If a log cannot be opened, its log directory gets no clean shutdown marker.
                     let is_named =
                         |file: &PathBuf| error.contains(&format!("{} is damaged", file.display()));
                     if self.is_sound()
@@ -660,7 +662,7 @@ impl Machine {
                 }
                 reaction.outputs.append(&mut step.outputs);
                 if self.disk.lost_power() {
-                    // In the middle of its stop.
+                    // A planned crash struck during the shutdown.
                     match doom {
                         Some((End::PowerCut { seed }, _)) => {
                             self.replace_disk(power::cut(&self.disk, seed));
@@ -668,13 +670,13 @@ impl Machine {
                         _ => self.replace_disk(self.disk.kill()),
                     }
                 } else if self.lies() {
-                    // A proof of a clean stop may stand there, and must not be believed.
+                    // After a failed sync the disk may show a clean shutdown marker, which must not be trusted.
                     self.replace_disk(power::cut(&self.disk, self.random.clone().draw()));
                 } else {
                     self.replace_disk(self.disk.kill());
                 }
             }
-            // The disk is taken first, because destructors would tidy it up.
+            // Capture the disk before the process is dropped, because its destructors would clean up.
             End::Kill => self.replace_disk(self.disk.kill()),
             End::PowerCut { seed } => self.replace_disk(power::cut(&self.disk, seed)),
         }
@@ -683,9 +685,9 @@ impl Machine {
         self.stops_for = None;
     }
 
-    /// Goes on with the disk as the next broker finds it; one that is full stays so.
+    /// Switches to the disk as the next broker process finds it. A full disk stays full.
     fn replace_disk(&mut self, disk: MemoryDisk) {
-        // What was submitted keeps the old one alive.
+        // Drop the submitted tasks, because they keep the old disk alive.
         while self.disk.take_submitted().is_some() {}
         let capacity = self.capacity;
         disk.plan_failures(|plan| plan.capacity_bytes = capacity);
@@ -695,12 +697,12 @@ impl Machine {
         self.told_of_failure = false;
     }
 
-    /// What a broker must not say while its disk is sound.
+    /// Reports failures that a broker must not have while its disk is healthy.
     fn judge(&mut self, step: &Step, reaction: &mut Reaction) {
         if !self.is_sound() {
             return;
         }
-        // Of a log that was damaged on purpose retention takes nothing, and says so.
+        // Retention deletes nothing from a deliberately damaged log, and reports that as a failure.
         let is_damaged = |failure: &str| {
             let is_named =
                 |one: &Damage| failure.contains(&format!("/{}-{}", one.topic, one.partition));
@@ -716,12 +718,12 @@ impl Machine {
         }
     }
 
-    /// Sees to what came of a step: also that its end was in the middle of it.
+    /// Processes the results of a step, including a crash in the middle of it.
     fn after(&mut self, mut step: Step, now: Micros) -> Reaction {
         self.peaks.note_open_files(self.disk.open_files_count());
         let mut reaction = Reaction::default();
         if self.disk.lost_power() {
-            // What it would have said then was never heard.
+            // The broker crashed during the step, so the step's outputs are discarded.
             let (end, down) = self.doom.unwrap_or((End::Kill, SECOND));
             return self.end(end, down, now);
         }
@@ -731,7 +733,7 @@ impl Machine {
                     let slow = self.slow_until > now;
                     self.random.around(if slow { SLOW_SYNC_TIME } else { SYNC_TIME })
                 }
-                // What it decides has to be written first.
+                // A slow disk delays commands, because the controller must write its decisions first.
                 Todo::Commands if self.slow_until > now && self.is_alone() => {
                     self.random.below(SLOW_COMMANDS_TIME)
                 }
@@ -761,8 +763,7 @@ impl Machine {
             _ => None,
         });
         if let Some(reason) = dies {
-            // A sync has failed: what the system still shows may not be on the disk, so the machine
-            // is started anew with it.
+            // A sync has failed, so the page cache may hold data that the disk lacks. Restart the whole machine.
             let seed = self.random.draw();
             let mut reaction = self.end(End::PowerCut { seed }, 3 * SECOND, now);
             if let Some(ended) = &mut reaction.ended {

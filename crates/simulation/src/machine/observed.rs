@@ -1,4 +1,4 @@
-//! Shows the invariants how a broker deals with other brokers and with the controller.
+//! Exposes a broker's exchanges with other brokers and with the controller to the invariants.
 
 use super::Machine;
 use crate::agenda::Micros;
@@ -12,26 +12,26 @@ use std::sync::Arc;
 /// Something that a broker has sent or received in a step.
 #[derive(Debug)]
 pub enum Observed {
-    /// It asks the controller for an in-sync set.
+    /// The broker asked the controller to change an ISR.
     Wish(PartitionAlteration),
-    /// A leader has answered its fetch without an error.
+    /// The broker received a successful fetch response from a leader.
     Fetch(AnsweredFetch),
-    /// It has appended such an answer, although it knows a newer epoch (KIP-320).
+    /// The broker appended a fetch response although it knows a newer leader epoch (KIP-320).
     StaleAppend(AnsweredFetch),
-    /// It has refused to start on a damaged metadata folder, and the operator has removed that.
+    /// The broker refused to start with a damaged metadata directory, and the operator removed the directory.
     MetadataLost,
 }
 
 /// One partition of a follower's fetch.
 #[derive(Clone, Copy, Debug)]
 pub struct AnsweredFetch {
-    /// Which one.
+    /// The partition.
     pub partition: TopicPartition,
     /// The broker that has answered.
     pub leader: BrokerId,
-    /// The leader epoch that the follower has named.
+    /// The leader epoch in the follower's request.
     pub epoch: LeaderEpoch,
-    /// When the follower asked.
+    /// When the follower sent the request.
     pub asked_at: Micros,
 }
 
@@ -46,7 +46,7 @@ impl AnsweredFetch {
         Some(view.partitions.get(&self.partition)?.status().ends?.log_end)
     }
 
-    /// The partitions that a request names and its answer mentions without an error.
+    /// The partitions of a request that its response lists without an error.
     pub(super) fn all<'a>(
         leader: BrokerId,
         request: &'a FetchRequest,
@@ -86,7 +86,7 @@ pub struct LedLog {
     pub durable_end: EndOffset,
     /// How far it is committed.
     pub high_watermark: EndOffset,
-    /// Whether the broker refuses to tell clients the end.
+    /// Whether the broker refuses to report the end offset to clients.
     pub is_end_unknown: bool,
 }
 
@@ -105,11 +105,11 @@ impl Machine {
         seen.ok().flatten().filter(|_| !self.lies())
     }
 
-    /// Whether the next broker would name a topic as unsynced to the controller, if power were lost now.
+    /// Whether the restarted broker would report a topic as unsynced to the controller, if power were lost now.
     pub fn lists_unsynced(&self, topic: TopicId) -> bool {
         let disk: Arc<dyn Disk> = Arc::new(self.disk.crash(|_| Fate::Lost));
         self.config.server.log_dirs.iter().any(|path| {
-            // No replica of a folder that cannot be opened is elected.
+            // A replica in a log directory that cannot be opened is never elected.
             let Ok(folder) = self.open_copy(&disk, path) else { return true };
             folder.unsynced_at_open().is_none_or(|list| list.contains(&topic))
         })

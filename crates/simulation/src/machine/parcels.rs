@@ -1,4 +1,4 @@
-//! What the controllers of a cluster tell each other, as bytes. Between real controllers gRPC carries it.
+//! The encoding of messages between simulated controllers. Real controllers use gRPC.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headwater_controller::first_start::Report;
@@ -10,13 +10,13 @@ use headwater_metadata::command::{
 use headwater_types::{BrokerId, EndOffset, ErrorCode};
 use prost::Message as _;
 
-/// Bytes of the length in front of a parcel.
+/// The size of a message's length prefix, in bytes.
 const LENGTH_BYTES: usize = 4;
 
-/// Something that one controller sends to another.
+/// A message from one controller to another.
 #[derive(Debug)]
 pub struct Parcel {
-    /// Names a question, and is the same in its answer; 0 where no answer is expected.
+    /// The correlation id of a request and its response, or 0 if no response is expected.
     pub number: u64,
     /// The content.
     pub body: Body,
@@ -25,28 +25,28 @@ pub struct Parcel {
 /// The content of a [`Parcel`].
 #[derive(Debug)]
 pub enum Body {
-    /// A message of Raft.
+    /// A Raft message.
     Raft(RaftMessage),
-    /// A node that does not vote yet describes its metadata folder, and asks about the receiver's.
+    /// A node that does not vote yet describes its metadata directory, and asks about the receiver's.
     AskReport(Report),
-    /// The answer.
+    /// The response to `AskReport`.
     Report(Report),
-    /// A voter asks for a piece of a snapshot.
+    /// A voter requests a snapshot chunk.
     AskPiece(SnapshotRequest),
-    /// The answer.
+    /// The response to `AskPiece`.
     Piece(SnapshotChunk),
     /// A command for the active controller.
     Submit(Command),
-    /// The answer, and the end of the metadata that includes the decision.
+    /// The response to `Submit`, and an end offset of the metadata log that includes the command's effect.
     Outcome(Result<CommandReply, CommandError>, EndOffset),
     /// A broker's heartbeat for the active controller.
     Beat(Heartbeat),
-    /// The answer.
+    /// The response to `Beat`.
     Session(Result<SessionState, CommandError>),
 }
 
 impl Parcel {
-    /// The parcel with its length in front.
+    /// Encodes the message with its length prefix.
     pub fn encode(&self) -> Bytes {
         let mut bytes = BytesMut::new();
         bytes.put_u64(self.number);
@@ -104,8 +104,8 @@ impl Parcel {
         framed.freeze()
     }
 
-    /// Takes the first parcel from what has come, if all of it is there. `None` inside where it makes no
-    /// sense, which a sound peer never causes.
+    /// Takes the first message from `received`, if it is complete. Returns `Some(None)` for a malformed message, which
+    /// a correct peer never sends.
     pub fn take(received: &mut BytesMut) -> Option<Option<Self>> {
         let length = u32::from_be_bytes(*received.first_chunk::<LENGTH_BYTES>()?) as usize;
         if received.len() < LENGTH_BYTES + length {
@@ -144,6 +144,6 @@ impl Parcel {
     }
 }
 
-/// A session's states beside the codes of errors.
+/// The codes of session states, which share a field with error codes.
 const ACTIVE: i16 = 0;
 const FENCED: i16 = i16::MAX;

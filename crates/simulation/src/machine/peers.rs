@@ -1,5 +1,5 @@
-//! Requests to other brokers, as the shell's `peers` carries them: one connection for each purpose, and one
-//! request at a time. A newer request takes the place of one that has no answer yet.
+//! Sends requests to other brokers, like the shell's `peers`: one connection for each purpose, and one request at a
+//! time. A newer request replaces one that has no response yet.
 
 use super::process::{Line, Output, Step};
 use super::share_asks;
@@ -26,11 +26,11 @@ pub enum Asked {
     Share(Box<ShareAsk>),
 }
 
-/// An answer for the node, or why there is none.
+/// A response for the node, or the error that prevented it.
 pub enum Answered {
-    /// To [`Asked::Peer`].
+    /// The response to [`Asked::Peer`].
     Peer(Box<Ask>, Result<PeerResponse, String>),
-    /// To [`Asked::Share`].
+    /// The response to [`Asked::Share`].
     Share(Box<ShareAsk>, Result<ShareResponse, String>),
 }
 
@@ -75,10 +75,10 @@ pub struct Peers {
     lanes: BTreeMap<Lane, Way>,
 }
 
-/// The way to a broker.
+/// One connection to a broker, with its pending request.
 #[derive(Default)]
 struct Way {
-    /// The request that has no answer yet.
+    /// The request that has no response yet.
     ask: Option<Asked>,
     state: State,
 }
@@ -98,15 +98,15 @@ enum State {
         pipe: PipeId,
         to: MachineId,
         connection: Box<Connection<()>>,
-        /// Until when the connection has to be ready for requests.
+        /// The deadline for the connection to become ready for requests.
         until_ms: u64,
-        /// Whether the first request is under way.
+        /// Whether the pending request is in flight.
         is_sent: bool,
     },
 }
 
 impl Peers {
-    /// Takes a request; [`Peers::go_on`] sends it.
+    /// Queues a request. [`Peers::go_on`] sends it.
     pub fn take(&mut self, ask: Asked, step: &mut Step) -> Lane {
         let lane = ask.lane();
         let way = self.lanes.entry(lane).or_default();
@@ -117,8 +117,8 @@ impl Peers {
         lane
     }
 
-    /// Does what can be done now: `address` is where the metadata says that the broker is. Gives an answer if
-    /// there is one; then it has to be called again.
+    /// Advances a connection. `address` is the broker's machine according to the metadata. If this returns a response,
+    /// the caller must call it again.
     pub fn go_on(
         &mut self,
         lane: Lane,
@@ -143,7 +143,7 @@ impl Peers {
         }
     }
 
-    /// A connection that was asked for is under way.
+    /// Records the pipe of a connection attempt that has started.
     pub fn connecting(&mut self, lane: Lane, pipe: PipeId) {
         if let Some(way) = self.lanes.get_mut(&lane)
             && let State::Asked { until_ms } = way.state
@@ -152,7 +152,7 @@ impl Peers {
         }
     }
 
-    /// Whose connection it is.
+    /// The lane that uses this pipe.
     pub fn lane_of(&self, pipe: PipeId) -> Option<Lane> {
         let has = |way: &Way| match &way.state {
             State::Opening { pipe: own, .. } | State::Open { pipe: own, .. } => *own == pipe,
@@ -161,25 +161,25 @@ impl Peers {
         self.lanes.iter().find(|(_, way)| has(way)).map(|(lane, _)| *lane)
     }
 
-    /// A connection is there.
+    /// Handles an established connection.
     pub fn connected(&mut self, lane: Lane, to: MachineId, now_ms: u64) {
         let Some(way) = self.lanes.get_mut(&lane) else { return };
         if let State::Opening { pipe, until_ms } = way.state {
-            // The node sends the next request when it has carried out the last answer.
+            // The node sends the next request once it has processed the previous response.
             let config = ConnectionConfig { idle_ms_max: u64::MAX, ..ConnectionConfig::default() };
             let connection = Box::new(Connection::new(config, now_ms));
             way.state = State::Open { pipe, to, connection, until_ms, is_sent: false };
         }
     }
 
-    /// Bytes came.
+    /// Handles received bytes.
     pub fn receive(&mut self, lane: Lane, bytes: &[u8], now_ms: u64) {
         if let Some(Way { state: State::Open { connection, .. }, .. }) = self.lanes.get_mut(&lane) {
             connection.received_bytes(now_ms, bytes);
         }
     }
 
-    /// A connection is gone, or was refused.
+    /// Handles a connection that was closed or refused.
     pub fn closed(&mut self, lane: Lane) -> Option<Answered> {
         let way = self.lanes.get_mut(&lane)?;
         way.state = State::Idle;
@@ -197,7 +197,7 @@ impl Peers {
 }
 
 impl Way {
-    /// A request was given up: its answer must not come, so its connection is closed.
+    /// Closes the connection of an abandoned request, so that its response cannot arrive.
     fn leave(&mut self, step: &mut Step) {
         if let State::Opening { pipe, .. } | State::Open { pipe, .. } = self.state {
             step.outputs.push(Output::Close(pipe));

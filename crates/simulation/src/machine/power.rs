@@ -1,10 +1,10 @@
-//! What a power cut leaves.
+//! The effect of a power cut on a disk.
 
 use crate::random::Random;
 use headwater_log::{Fate, MemoryDisk, PendingEffect};
 
-/// The disk after a power cut: each change that was not synced is there, is not, or is there in
-/// part. One cut in four loses all of them, and one in eight keeps them.
+/// The disk after a power cut. Each unsynced change is kept, lost or torn. One cut in four loses all of them, and one
+/// in eight keeps all.
 pub fn cut(disk: &MemoryDisk, seed: u64) -> MemoryDisk {
     let mut random = Random::new(seed);
     let kept_per_mille = match random.below(8) {

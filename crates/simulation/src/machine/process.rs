@@ -1,8 +1,8 @@
-//! A broker process: what the shell does around a node, on virtual time.
+//! A broker process. It replaces the node's shell, on virtual time.
 //!
-//! It calls what the shell calls, in the shell's order: frames are handed to a worker, rounds are
-//! ended, effects delivered, mail read, deadlines kept. What the shell does with threads is done
-//! here by events that come a while later; see `docs/contributing/simulation.md` for what that leaves out.
+//! It makes the same calls as the shell, in the same order: it passes frames to a worker, ends rounds, delivers
+//! effects, processes wake-ups and expires deadlines. Delayed events replace the shell's threads.
+//! `docs/contributing/simulation.md` lists what that leaves out.
 
 mod neighbours;
 
@@ -35,34 +35,34 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
-/// How often the node is told the time, as in the shell.
+/// The interval of the node's tick, as in the shell.
 const TICK_EVERY: Micros = 500 * MS;
 /// How often the controller tries again while the disk is full, as in the shell.
 const FULL_RETRY: Micros = 500 * MS;
-/// Commands decided between two writes, as in the shell.
+/// The maximum number of commands processed between two writes, as in the shell.
 const COMMANDS_AT_ONCE: usize = 1_000;
 /// Threads that open logs, as in the shell.
 const OPEN_THREADS: usize = 4;
-/// How many of a thousand answers find a socket that takes nothing for a while.
+/// The share of responses, per mille, that find their socket full for a while.
 const BLOCKED_PER_MILLE: u64 = 50;
 /// Name of the only listener.
 const LISTENER: &str = "PLAINTEXT";
 
-/// One life of a broker.
+/// One incarnation of a broker.
 pub struct Process {
     node: Arc<Node>,
     disk: MemoryDisk,
     workers: Vec<WorkerSide>,
-    /// Where a connection is served.
+    /// The worker index and connection id of each accepted connection.
     places: BTreeMap<PipeId, (usize, ConnectionId)>,
     controller: Controller,
     /// Requests to other brokers.
     peers: Peers,
-    /// When each lane is looked at next, at the latest.
+    /// The next timer of each connection to another broker.
     lanes_due: BTreeMap<Lane, Micros>,
     /// When the node made the last request of each lane.
     asked_at: BTreeMap<Lane, Micros>,
-    /// Until when the workers do nothing.
+    /// The workers are stalled until this time.
     stalled_until: Micros,
     commands: VecDeque<(Waiter, Command)>,
     commands_due: bool,
@@ -80,7 +80,7 @@ pub struct Process {
 
 /// The controller of this machine.
 enum Controller {
-    /// This machine, alone.
+    /// This machine is the only voter.
     Alone(Box<Driver<Waiter>>),
     /// A quorum of several machines.
     Member(Box<Member>),
@@ -99,50 +99,50 @@ struct WorkerSide {
     worker: Worker,
     mailbox: VecDeque<(Ticket, Wake)>,
     mail_due: bool,
-    /// When its deadlines are looked at next, at the latest.
+    /// The time of the worker's next deadline check.
     deadline: Option<Micros>,
     connections: BTreeMap<ConnectionId, ServerConnection>,
 }
 
-/// What a process asks of its machine after a step, besides [`Todo`].
+/// An action that a process requests from its machine after a step, besides a [`Todo`].
 #[derive(Debug)]
 pub enum Output {
     /// Bytes for the other side of a connection.
     Send(PipeId, Bytes),
-    /// A connection is over.
+    /// Closes a connection.
     Close(PipeId),
-    /// A connection to another machine; its name goes to [`Process::connecting`] at once.
+    /// Connects to another machine. The connection's id is passed to [`Process::connecting`] at once.
     Connect(Line, MachineId, Port),
     /// The process cannot go on and ends by itself.
     Dies(String),
     /// The process cannot join its cluster, and ends by itself.
     Refuses(String),
-    /// The process was asked to stop, and others have taken over.
+    /// The controlled shutdown has finished.
     Stopped,
 }
 
-/// What a step came to.
+/// The results of one step.
 #[derive(Debug, Default)]
 pub struct Step {
-    /// In the order in which it was asked.
+    /// The requested actions, in order.
     pub outputs: Vec<Output>,
-    /// What is to be done later, and how much later.
+    /// The work to schedule, with its delay.
     pub todo: Vec<(Micros, Todo)>,
-    /// What whoever runs the broker would read in its log.
+    /// The events that an operator would see in the broker's log.
     pub facts: Vec<Fact>,
-    /// What could not be done.
+    /// The errors of operations that failed.
     pub failures: Vec<String>,
     /// Copies of the messages that the controller has sent, for the oracle.
     pub raft_messages: Vec<RaftMessage>,
-    /// Requests for in-sync sets and answered fetches, for the invariants.
+    /// ISR change requests and successful follower fetches, for the invariants.
     pub observed: Vec<Observed>,
 }
 
 impl Process {
-    /// Starts a broker on a disk, as far as the first connection can be accepted.
+    /// Starts a broker on a disk, up to the point where it can accept connections.
     ///
     /// # Errors
-    /// What the shell would have told before it ended.
+    /// The message with which the real broker would have exited.
     pub fn start(
         config: &MachineConfig,
         disk: MemoryDisk,
@@ -261,28 +261,28 @@ impl Process {
         process
     }
 
-    /// The broker inside.
+    /// The broker's core.
     pub fn node(&self) -> &Arc<Node> {
         &self.node
     }
 
-    /// What a folder has failed with, if one has.
+    /// The error of a failed log directory, if there is one.
     pub fn failed_folder(&self) -> Option<String> {
         let failure = |folder: &Arc<Folder>| folder.failure().map(ToString::to_string);
         self.node.folders().iter().find_map(failure)
     }
 
-    /// Requests that wait, and the connections whose they are.
+    /// The number of parked requests.
     pub fn parked(&self) -> usize {
         self.workers.iter().map(|side| side.worker.parked_count()).sum()
     }
 
-    /// Requests that were taken in and not answered.
+    /// The number of requests that were received and not yet answered.
     pub fn in_flight(&mut self) -> usize {
         self.in_flight_by_connection().into_iter().sum()
     }
 
-    /// The same for each connection.
+    /// The number of in-flight requests of each connection.
     pub(super) fn in_flight_by_connection(&mut self) -> Vec<usize> {
         let mut all = Vec::new();
         for side in &mut self.workers {
@@ -294,12 +294,12 @@ impl Process {
         all
     }
 
-    /// The workers do nothing until then. All other threads go on.
+    /// Stalls the workers until `until`. All other threads continue.
     pub fn stall(&mut self, until: Micros) {
         self.stalled_until = self.stalled_until.max(until);
     }
 
-    /// Somebody connects to a port; whether it is open.
+    /// Handles an incoming connection. Returns whether the port is open.
     pub fn accept(&mut self, pipe: PipeId, port: Port, listener_peer: u8) -> bool {
         match (port, &mut self.controller) {
             (Port::Controller, Controller::Member(member)) => {
@@ -326,7 +326,7 @@ impl Process {
         self.places.insert(pipe, (index, id));
     }
 
-    /// Bytes came on a connection.
+    /// Handles bytes received on a connection.
     pub fn receive(
         &mut self,
         pipe: PipeId,
@@ -364,7 +364,7 @@ impl Process {
         }
     }
 
-    /// Handles what has come on a connection as far as it may be handled, and sends what is ready.
+    /// Handles a connection's received requests as far as they may begin, and sends the responses that are ready.
     fn serve(
         &mut self,
         index: usize,
@@ -398,7 +398,7 @@ impl Process {
                 }
             }
         }
-        // As in the shell: the round ends before anything of it is sent.
+        // As in the shell, end the round before sending any of its responses.
         self.node.end_round(&mut self.out);
         let Some(side) = self.workers.get_mut(index) else { return };
         let Some(connection) = side.connections.get_mut(&id) else { return };
@@ -416,8 +416,8 @@ impl Process {
                 Ok(sent) => {
                     step.outputs.extend(sent.into_iter().map(|bytes| Output::Send(pipe, bytes)));
                 }
-                // A follower gets records that are not committed. A deposed leader may cut them before the socket has
-                // taken them, and the shell then closes the connection.
+                // A follower fetches uncommitted records. A deposed leader may truncate them before they are written to
+                // the socket, and the shell then closes the connection.
                 Err(error)
                     if connection.is_of_broker
                         && error.kind() == std::io::ErrorKind::UnexpectedEof =>
@@ -436,7 +436,7 @@ impl Process {
         }
     }
 
-    /// Something that was to be done is due.
+    /// Runs scheduled work that is due.
     pub fn run(&mut self, todo: Todo, clock: &Clock, now: Micros, step: &mut Step) {
         match todo {
             Todo::Tick | Todo::Housekeeping if !self.serves() => step.todo.push((TICK_EVERY, todo)),
@@ -477,7 +477,7 @@ impl Process {
             Todo::DiskTask(token, task) => {
                 let result = self.disk.run(&task);
                 if token != NO_TOKEN {
-                    // A while may pass before the node is told: it may be killed in between.
+                    // Delay the completion, so that the broker may be killed before it arrives.
                     let delay = self.random.around(50);
                     step.todo.push((delay, Todo::DiskDone(Completion { token, result })));
                 }
@@ -541,7 +541,7 @@ impl Process {
         }
     }
 
-    /// Has the controller decide what waits.
+    /// Passes the queued commands to the controller.
     fn decide(&mut self, clock: &Clock, now: Micros, step: &mut Step) {
         self.commands_due = false;
         let commands = &mut self.commands;
@@ -570,7 +570,7 @@ impl Process {
             controller.snapshot_ended(job.run(), clock.now(now).wall_ms);
         }
         let is_stalled = controller.stalled().is_some();
-        // What a new image asks for comes before the answers that speak of it.
+        // Deliver a new image's effects before the responses that depend on it.
         self.deliver(clock, now, step);
         for (waiter, outcome) in answers {
             if let Waiter::Request(ticket) = waiter {
@@ -598,7 +598,7 @@ impl Process {
         }
     }
 
-    /// Does what the node asked for, and sees to what comes next.
+    /// Delivers the node's effects, and schedules disk tasks and deadlines.
     fn end_step(&mut self, clock: &Clock, now: Micros, step: &mut Step) {
         self.deliver(clock, now, step);
         step.failures.append(&mut self.failures.lock());
@@ -699,10 +699,10 @@ impl Process {
         *free - now
     }
 
-    /// Stops as the shell does when it is asked to: `left` is what was still to be done.
+    /// Shuts down cleanly, as the shell does. `left` is the work that was still scheduled.
     ///
     /// # Errors
-    /// What could not be closed cleanly.
+    /// The logs or the controller could not be closed cleanly.
     pub fn stop(
         mut self,
         left: Vec<Todo>,
@@ -729,7 +729,7 @@ impl Process {
             closed = driver.close().map_err(|error| error.to_string());
         }
         self.node.stop_background();
-        // What threads were asked to do they finish before they end.
+        // Threads finish their queued work before they exit.
         let mut left = VecDeque::from(left);
         let mut rounds = 0;
         while let Some(todo) = left.pop_front() {
@@ -747,15 +747,14 @@ impl Process {
             let own = member.links().pipes().into_iter().chain(self.peers.pipes());
             step.outputs.extend(own.map(Output::Close));
         }
-        // As in the shell, a start that is abandoned must not hide the crash before it.
+        // As in the shell, an abandoned startup must not make the previous crash look like a clean shutdown.
         let logs = if has_joined { self.node.close() } else { self.node.close_refused() };
         logs.map_err(|error| error.to_string())?;
         closed
     }
 }
 
-/// What a stopping broker does at most before it closes: what is asked for meanwhile (a sync begets
-/// the next) must come to an end.
+/// Bounds the work of a stopping broker, because finished work can schedule more (one sync triggers the next).
 const STOP_ROUNDS_MAX: usize = 10_000;
 
 const _: () = assert!(TICK_EVERY < SECOND);
@@ -772,5 +771,5 @@ impl WorkerSide {
     }
 }
 
-/// What a command came to.
+/// The result of a command.
 pub(super) type Decided = Result<headwater_metadata::command::CommandReply, CommandError>;

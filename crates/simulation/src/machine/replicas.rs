@@ -21,21 +21,21 @@ use std::sync::Arc;
 
 /// Bytes of a log that are read at once.
 const READ_BYTES: usize = 1 << 20;
-/// Bytes of a batch's records that are read at most; those of a simulation are far smaller.
+/// The size limit for decoding a batch's records. Those of a simulation are far smaller.
 pub(crate) const RECORDS_BYTES_MAX: usize = 1 << 24;
 
-/// One replica of a partition, as the next broker would find it.
+/// One replica of a partition, as the broker would find it after a restart.
 #[derive(Debug, Default)]
 pub struct Replica {
     /// Its topic's name.
     pub topic: String,
     /// The first offset.
     pub start: Offset,
-    /// Just behind the last record.
+    /// The log end offset.
     pub end: EndOffset,
-    /// Everything before it is committed, as the running broker knows. 0 if none runs.
+    /// The running broker's high watermark, or 0 if no broker runs.
     pub high_watermark: EndOffset,
-    /// By offset, a number that differs where records do.
+    /// A digest of each record, by offset.
     pub records: BTreeMap<i64, u64>,
     /// By offset, a digest of the key and the value. It is empty unless [`Reading::with_contents`] is set.
     pub contents: BTreeMap<i64, u64>,
@@ -44,13 +44,13 @@ pub struct Replica {
     pub table: BTreeMap<u64, i64>,
     /// The leader epochs of its batches, in their order and without repeats.
     pub epochs: Vec<LeaderEpoch>,
-    /// The offset of a batch for which the log's list of epochs names another epoch.
+    /// The offset of a batch whose epoch differs from the one in the leader epoch cache.
     pub wrong_epoch: Option<Offset>,
     /// The sequences of each batch of an idempotent producer, in the order of the log.
     pub sequences: Vec<((ProducerId, ProducerEpoch), Range<i32>)>,
-    /// The last stable offset, as the running broker knows. 0 if none runs.
+    /// The running broker's last stable offset, or 0 if no broker runs.
     pub last_stable: EndOffset,
-    /// The offset of its newest snapshot of producers. A snapshot does not tell which markers before it are committed.
+    /// The offset of the newest producer snapshot. A snapshot does not record which markers before it are committed.
     pub snapshot: i64,
     /// The first offset of each transaction with records, and the offset of its marker.
     pub transactions: BTreeMap<i64, Option<i64>>,
@@ -75,7 +75,7 @@ pub struct Reading {
 pub type Ending = (ProducerId, ProducerEpoch, bool);
 
 impl Machine {
-    /// Opens a log folder on a copy of the disk, as the next broker would.
+    /// Opens a log directory on a copy of the disk, as the broker would after a restart.
     pub(super) fn open_copy(
         &self,
         copy: &Arc<dyn Disk>,
@@ -88,7 +88,8 @@ impl Machine {
         LogFolder::open(Arc::clone(copy), path, options)
     }
 
-    /// The folders whose topic id a power cut has torn, unless the broker holds a partition of their name. It reports and keeps them.
+    /// The partition directories whose topic id was torn by a power cut, unless the broker hosts a partition of that
+    /// name. The broker reports and keeps them.
     pub(crate) fn nameless_strays(&self) -> Vec<PathBuf> {
         let Some(node) = self.node() else { return Vec::new() };
         let view = node.view();
@@ -101,8 +102,8 @@ impl Machine {
         strays.map(|one| one.folder.clone()).collect()
     }
 
-    /// Reads all replicas from the disk, topics apart that `spared` names. If `power_is_lost`, they are as a power
-    /// cut would leave them now, without all that is not synced. `None` if the disk cannot be trusted.
+    /// Reads all replicas from the disk, except for the topics that `spared` selects. If `power_is_lost`, unsynced data
+    /// is left out, as after a power cut. Returns `None` if the disk cannot be trusted.
     pub fn replicas(
         &self,
         spared: impl Fn(&str) -> bool,
@@ -118,7 +119,7 @@ impl Machine {
         let now_ms = self.clock.now(now).wall_ms;
         let mut replicas = BTreeMap::new();
         for path in &self.config.server.log_dirs {
-            // If a folder cannot be opened, its replicas count as empty. `CommittedIsHeld` reports them.
+            // If a log directory cannot be opened, its replicas count as empty. `CommittedIsHeld` reports them.
             let Ok(folder) = self.open_copy(&disk, path) else { continue };
             for found in folder.found() {
                 let Some(topic_id) = found.topic_id.filter(|_| !spared(&found.topic)) else {
@@ -261,7 +262,7 @@ fn read(topic: String, reading: Reading, log: &Log) -> Result<Replica, String> {
     Ok(replica)
 }
 
-/// A digest of a record's key and value. A broker may change the time and the compression.
+/// A digest of only a record's key and value, because a broker may change the timestamp and the compression.
 pub(crate) fn content_of(record: &RecordView<'_>) -> u64 {
     digest(digest(0, record.key), record.value)
 }

@@ -30,7 +30,7 @@ pub(super) fn take(out: &mut Outbox) -> Vec<Asked> {
     collector.0
 }
 
-/// Only a shell gets these requests. This one gets nothing else.
+/// Collects share requests, which an outbox delivers only to a `Shell`. It receives no other effects.
 struct Collector(Vec<Asked>);
 
 impl Shell for Collector {

@@ -1,4 +1,4 @@
-//! A look at all that a broker keeps, at a quiet moment.
+//! Checks all logs of a broker at a quiet moment.
 
 use super::Machine;
 use crate::agenda::Micros;
@@ -8,7 +8,7 @@ use headwater_types::{EndOffset, PartitionIndex, TopicId};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// One log as its broker tells of it.
+/// One log, as its broker reports it.
 struct Kept {
     topic: String,
     id: TopicId,
@@ -20,9 +20,9 @@ struct Kept {
 impl Machine {
     /// Returns the broken rules, except for the topics that `spared` names:
     ///
-    /// * The ends of a log stand in their order.
-    /// * If a single machine lost power now, each log with `durability=fsync` would still reach its high watermark.
-    ///   In a cluster, [`Machine::replicas`] serves that rule.
+    /// * A log's start offset, last stable offset, high watermark and end offset are in order.
+    /// * If a single machine lost power now, each log with `durability=fsync` would still reach its high watermark. In
+    ///   a cluster, that is checked with [`Machine::replicas`].
     pub fn sweep(
         &mut self,
         spared: impl Fn(&str) -> bool,
@@ -47,7 +47,7 @@ impl Machine {
                 let what = format!("{}-{}: {ends:?}", topic.name, key.partition);
                 broken.push(("the ends of a log stand in their order", what));
             }
-            // Others learn of the high watermark, and may be behind it.
+            // Check only leaders, because a follower may know a high watermark that it has not reached.
             let leader = topic.partition(key.partition).and_then(|partition| partition.leader);
             let is_led = leader == Some(self.config.server.node_id);
             let is_synced = partition.config().durability == Durability::Fsync;
@@ -68,7 +68,7 @@ impl Machine {
         broken
     }
 
-    /// Opens every log as the next broker would, had power been lost just now.
+    /// Opens every log as the broker would after a power cut at this moment.
     fn check_after_power_cut(
         &self,
         kept: &[Kept],

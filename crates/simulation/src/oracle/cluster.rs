@@ -63,7 +63,7 @@ impl Oracle {
         self.with_policy.extend(topics.map(|topic| topic.id));
     }
 
-    /// Whether a topic has ever had one.
+    /// Whether a topic has ever had a cleanup policy set.
     pub(crate) fn has_had_policy(&self, topic: TopicId) -> bool {
         self.with_policy.contains(&topic)
     }
@@ -84,7 +84,7 @@ impl Oracle {
         partition.and_then(|partition| self.coordinator_moved_at.get(&partition.0)) >= Some(&since)
     }
 
-    /// A follower has got an answer without an error.
+    /// Checks a successful fetch response that a follower received.
     pub fn fetched(&mut self, fetch: AnsweredFetch) {
         let TopicPartition { topic, partition } = fetch.partition;
         let learned = MachineId::of_broker(fetch.leader).and_then(|id| self.learned.get(&id));
@@ -106,8 +106,8 @@ impl Oracle {
         let was_allowed =
             self.was_unclean(id) && before.is_some_and(|one| one.state.leader_recovering);
         if !was_allowed && !self.enables_unclean_elections(image, id.topic) {
-            // With `durability=replicated` a killed replica is not eligible, so a partition may be left with its last
-            // leader (KIP-966). That election counts as unclean, and must lose nothing all the same.
+            // With `durability=replicated` a killed replica is not eligible, so the controller may have to elect the
+            // last known leader (KIP-966). That election counts as unclean, but must still lose nothing.
             if self.hazard != Some(Hazard::Kills) {
                 self.violated(
                     "an election is clean unless somebody allows another",
@@ -123,8 +123,8 @@ impl Oracle {
         }
     }
 
-    /// The quorum goes on with old metadata. Coordinators may have written since then by their timers, and those records may
-    /// be lost as in an unclean election.
+    /// Records that the quorum was recovered with old metadata. Coordinators' timers may have written records since
+    /// then, and those may be lost as in an unclean election.
     pub(crate) fn note_recovery(&mut self) {
         self.see(&Sight::QuorumRecovered);
         let all = self.image.iter().flat_map(|image| Known::all(image));
@@ -134,7 +134,7 @@ impl Oracle {
         self.unclean.extend(of_coordinators.map(|one| one.id));
     }
 
-    /// A fault or a dead connection holds requests up until then, whatever the cluster does.
+    /// Records that a fault or a dead connection delays requests until `until`, regardless of the cluster's state.
     pub(crate) fn note_delay(&mut self, until: Micros) {
         self.delay_until = self.delay_until.max(until);
         self.trouble(until);
@@ -154,24 +154,24 @@ impl Oracle {
             && self.is_settled_for(machine, took.max(timeout + PROMPT))
     }
 
-    /// These machines form a settled majority now, and no others.
+    /// Records that exactly these machines form a settled majority now.
     pub(crate) fn note_settled(&mut self, machines: Vec<MachineId>) {
         let since = |machine| (machine, self.settled.get(&machine).copied().unwrap_or(self.now));
         self.settled = machines.into_iter().map(since).collect();
     }
 
-    /// Whether a machine has belonged to a settled majority for so long.
+    /// Whether a machine has belonged to a settled majority for at least `time`.
     pub(crate) fn is_settled_for(&self, machine: MachineId, time: Micros) -> bool {
         self.settled.get(&machine).is_some_and(|since| since.saturating_add(time) <= self.now)
     }
 
-    /// Names the risk that the topics are set up for.
+    /// Sets the hazard that the topics are set up for.
     pub fn set_hazard(&mut self, hazard: Hazard) {
         self.hazard = Some(hazard);
     }
 
-    /// Whether a fetch may get CORRUPT_MESSAGE although a good copy exists. A damaged leader answers so while a fault
-    /// leaves it as the only replica in sync.
+    /// Whether a fetch may get `CORRUPT_MESSAGE` although a good copy exists. A damaged leader returns it while a fault
+    /// leaves it alone in the ISR.
     pub fn may_report_damage(&self) -> bool {
         self.hazard == Some(Hazard::Decay) && !self.is_calm_for(0)
     }
@@ -191,7 +191,7 @@ impl Oracle {
         self.is_unclean_requested = true;
     }
 
-    /// Whether a topic's name, its settings or such a request allow unclean elections.
+    /// Whether a topic's name, its settings or a program's request allow unclean elections.
     pub(crate) fn enables_unclean_elections(&self, image: &Image, topic: TopicId) -> bool {
         let Some(topic) = image.topic(topic) else { return false };
         let inherited = || image.configs(&ConfigResource::all_brokers())?.get(UNCLEAN_ELECTIONS);
@@ -202,7 +202,7 @@ impl Oracle {
             || value.is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
     }
 
-    /// A replica knows a high watermark. Returns the highest one that any replica has known.
+    /// Records a replica's high watermark. Returns the highest one that any replica has known.
     pub(crate) fn note_high_watermark(
         &mut self,
         id: TopicPartition,
@@ -213,12 +213,13 @@ impl Oracle {
         *highest
     }
 
-    /// That high watermark, unless an unclean election may have lost its records.
+    /// The highest high watermark that any replica has known, unless an unclean election may have lost its records.
     pub(crate) fn true_high_watermark(&self, id: TopicPartition) -> Option<EndOffset> {
         self.high_watermarks.get(&id).copied().filter(|_| !self.was_unclean(id))
     }
 
-    /// Whether a machine took itself for a transaction coordinator at that time, in an epoch that is over by now.
+    /// Whether a machine considered itself a transaction coordinator at time `at`, in a leader epoch that has since
+    /// ended.
     pub(crate) fn had_deposed_coordinator(&self, at: Micros) -> bool {
         let Some(newest) = self.image() else { return false };
         self.learned.iter().any(|(machine, learned)| {
@@ -242,12 +243,12 @@ impl Oracle {
         self.image.as_ref()
     }
 
-    /// Whether a machine coordinates a group by the newest metadata.
+    /// Whether a machine is a group's coordinator according to the newest metadata.
     pub fn coordinates(&self, machine: MachineId, group: &str) -> bool {
         self.image().is_none_or(|image| coordinator_of(image, group) == Some(machine.broker()))
     }
 
-    /// Where a partition is led, if that is anywhere.
+    /// The machine that leads a partition, if any.
     pub fn leader(&self, topic: TopicId, partition: i32) -> Option<MachineId> {
         if !self.is_cluster() {
             return Some(MachineId(0));

@@ -1,11 +1,11 @@
-//! The part of a plan that only several machines have.
+//! The part of a plan that applies only to clusters.
 
 use crate::agenda::{MS, Micros, SECOND};
 use crate::faults::Hazard;
 use crate::network::MachineId;
 use crate::random::Random;
 
-/// How many of a thousand runs end with the recovery of a lost majority.
+/// The share of runs, per mille, that end with a quorum recovery after the loss of the majority.
 const RECOVERY_PER_MILLE: u64 = 200;
 
 /// How a cluster is set up.
@@ -15,12 +15,12 @@ pub struct ClusterPlan {
     pub session: Micros,
     /// The risk that its topics are set up for.
     pub hazard: Hazard,
-    /// How long a minority of the machines stays away at least, after the faults. `None` if none does.
+    /// The minimum time for which a minority of the machines stays down after the faults. `None` if none does.
     pub minority_away: Option<Micros>,
     /// The machine from which the quorum is recovered at the end. `None` if the quorum keeps its majority.
     pub survivor: Option<MachineId>,
     machines: usize,
-    /// 0 if the brokers name no racks.
+    /// The number of racks, or 0 if the brokers have no `broker.rack`.
     racks: usize,
     /// Settings that all brokers have.
     common: Vec<(&'static str, u64)>,
@@ -83,7 +83,7 @@ impl ClusterPlan {
             ),
         ];
         if self.hazard.copies_min() > 1 {
-            // Otherwise the offsets topic commits on one replica once a reassignment has left it two.
+            // Otherwise the offsets topic would commit on one replica once a reassignment has reduced it to two.
             settings.push(("min.insync.replicas", self.hazard.copies_min().to_string()));
         }
         let rack = id.0.checked_rem(self.racks);

@@ -8,9 +8,9 @@ use crate::agenda::SECOND;
 use crate::faults::{Fault, FaultKind};
 use crate::random::Random;
 
-/// How many times longer the faults of a long run go on, each time with another mix.
+/// The number of ordinary fault phases in a long run. Each has a different mix of faults.
 const CHAPTERS: u64 = 10;
-/// How many times longer its clients pause.
+/// The factor by which the clients' pauses are multiplied in a long run.
 const SLOWDOWN: u64 = 10;
 
 impl Plan {
@@ -22,7 +22,7 @@ impl Plan {
         for chapter in 1..CHAPTERS {
             let faults =
                 draw_faults(random.draw(), self.machines.len(), self.cluster.as_ref(), length);
-            // Only the first chapter has the scene of a first start.
+            // Only the first phase has faults during the cluster's first start.
             let faults = faults.into_iter().filter(|fault| fault.at >= CALM);
             self.faults.extend(faults.map(|one| Fault { at: one.at + chapter * length, ..one }));
         }
@@ -32,7 +32,8 @@ impl Plan {
         self
     }
 
-    /// Under a light load a planned failure would rarely meet its sync. So it comes sooner, and a run gets another one.
+    /// Under a light load the broker would rarely reach the sync that is planned to fail. So make it fail sooner, and
+    /// add another failure.
     fn fail_more_syncs(&mut self, random: &mut Random) {
         for fault in &mut self.faults {
             if let FaultKind::FailedSync { syncs, .. } = &mut fault.kind {

@@ -1,4 +1,4 @@
-//! Programs on our own client libraries: settings that leave nothing to its default.
+//! Plans for the programs that use our own client libraries, with randomized settings.
 
 use crate::agenda::MS;
 use crate::client::cores::{ConsumerPlan, Membership, ProgramPlan};
@@ -7,7 +7,7 @@ use headwater_consumer::{Assignor, GroupProtocol, GroupSettings};
 use headwater_history::Process;
 use headwater_producer::{Acks, Codec};
 
-/// Draws those of a seed, from a stream of their own.
+/// Generates a seed's programs from a separate random stream.
 pub(super) fn draw(
     seed: u64,
     machines: usize,
@@ -31,7 +31,8 @@ pub(super) fn draw(
             *random.pick(&[Assignor::Range, Assignor::RoundRobin]).unwrap_or(&Assignor::Range),
         );
     }
-    // The coordinator waits for the most patient member, and the others for their answers.
+    // All members share one value, because a rebalance waits for the member with the longest interval, and the others
+    // wait for their responses meanwhile.
     let poll_interval_max_ms = random.between(3_000, 10_000);
     for number in 0..random.between(1, 4) {
         let mixed = if number % 2 == 0 { GroupProtocol::Classic } else { GroupProtocol::Consumer };

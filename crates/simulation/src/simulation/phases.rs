@@ -1,5 +1,5 @@
-//! The phases of a run: faults, a healed majority, full healing, and two readings of everything. Each phase after the
-//! faults must reach its goal in bounded time.
+//! The phases of a run: faults, a healed majority, full healing, and two full reads of all partitions. Each phase after
+//! the faults must reach its goal in bounded time.
 
 use super::recovery::RecoveryStep;
 use super::{Event, Simulation};
@@ -15,33 +15,33 @@ use headwater_metadata::image::Vote;
 
 /// How long faults may hold up a request of the operator.
 const ORDER_TIME_MAX: Micros = 40 * SECOND;
-/// How often it is looked whether everything has come to rest.
+/// How often the simulation checks whether the cluster has settled.
 const LOOK_EVERY: Micros = 200 * MS;
-/// In how many of a thousand runs the minority stays on with disks that hang.
+/// The share of runs, per mille, in which the minority stays up with hung disks.
 const HANGING_PER_MILLE: u64 = 400;
 /// How long a node whose disk hangs may keep its roles.
 const HAND_OVER_TIME_MAX: Micros = 15 * SECOND;
-/// Numbers of the final readers in the history.
+/// The process ids of the final readers in the history.
 const FINAL_READERS: [Process; 2] = [Process(1_000), Process(1_001)];
 
-/// The parts of a run.
+/// The phases of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Clients work and things go wrong.
+    /// Clients work while faults are injected.
     Faults,
-    /// The faults are over, but a machine may have yet to get its vote back.
+    /// The faults are over, but a removed voter may still have to be added back.
     AwaitingVoters,
-    /// Clients work with a majority of the machines. The others stay away, until then at least.
+    /// Clients work with a majority of the machines. The others stay away at least until this time.
     Majority(Micros),
-    /// Clients bring to an end what they have begun.
+    /// Clients finish their work in progress.
     WindingDown,
-    /// Everything is read; the first time, then once more after a clean stop and a start.
+    /// All partitions are read: once, and then again after a clean restart.
     Reading(usize),
-    /// In place of that stop and start, the quorum is recovered from one machine.
+    /// Instead of the clean restart, the quorum is recovered from one machine.
     Recovering {
         /// The machine that keeps its metadata.
         survivor: MachineId,
-        /// The step that is under way.
+        /// The current step.
         step: RecoveryStep,
     },
     /// All is done.
@@ -49,7 +49,7 @@ pub(super) enum Phase {
 }
 
 impl Simulation {
-    /// Goes on to the next part when this one has come to its end.
+    /// Moves to the next phase if the current one has finished.
     pub(super) fn look(&mut self, now: Micros) {
         match self.phase {
             Phase::Faults => {
@@ -69,7 +69,7 @@ impl Simulation {
                 let unsettled = unsettled.or_else(|| self.uncommitted());
                 match unsettled.or_else(|| is_due.then(|| self.leftover()).flatten()) {
                     None if is_due => {
-                        // Records have the fewest copies now.
+                        // Compare the replicas now, when records have the fewest copies.
                         self.compare_replicas(now);
                         self.wind_down(now);
                     }
@@ -111,7 +111,7 @@ impl Simulation {
         self.agenda.after(LOOK_EVERY, Event::Look);
     }
 
-    /// Faults are over.
+    /// Ends all faults.
     fn heal(&mut self, now: Micros) {
         self.trace.say(now, || "faults are over".to_owned());
         self.network.heal();
@@ -140,8 +140,8 @@ impl Simulation {
         }
     }
 
-    /// Whether the operator has taken a vote away, or its request may still arrive. Then a majority of the machines
-    /// need not be one of the voters.
+    /// Whether the operator has removed a voter, or its request may still arrive. In that case a majority of the
+    /// machines may not be a majority of the voters.
     fn may_lack_voters(&self, now: Micros) -> bool {
         let is_recent = |fault: &Fault| {
             matches!(fault.kind, FaultKind::Demote { .. }) && fault.at + ORDER_TIME_MAX > now
@@ -150,8 +150,8 @@ impl Simulation {
         self.happened.iter().any(is_recent) || members.any(|member| member.vote == Vote::Removed)
     }
 
-    /// Ends the brokers of the largest minority, or has their disks hang. A machine that has lost records belongs to
-    /// it, because it counts as a failed one already.
+    /// Stops the brokers of the largest possible minority, or makes their disks hang. A machine that has lost records
+    /// is included, because it already counts as failed.
     fn take_minority_away(&mut self, until: Micros, now: Micros) {
         let mut away: Vec<MachineId> = self.machine_ids().collect();
         let decays = |id: &MachineId| self.machines.get(id.0).is_some_and(Machine::decays);
@@ -160,7 +160,7 @@ impl Simulation {
         });
         away.truncate((away.len() - 1) / 2);
         self.trace.say(now, || format!("FAULT {away:?} stay away"));
-        // The time of a hand-over is promised only while the other machines work.
+        // The time limit for a hand-over holds only while the other machines are healthy.
         let hangs = Random::named(self.plan.seed, "hanging disks").per_mille(HANGING_PER_MILLE)
             && self.unsettled().is_none();
         for &id in &away {
@@ -183,7 +183,7 @@ impl Simulation {
         self.settles = Settles::with_majority(now);
     }
 
-    /// Whether all machines with hanging disks have lost their roles; a violation when that takes too long.
+    /// Whether all machines with hung disks have lost their roles. Reports a violation if that takes too long.
     fn check_hand_over(&mut self, now: Micros) -> bool {
         let keeper = self.away.iter().find(|id| {
             let leads = self.machines.get_mut(id.0).and_then(Machine::leads_while_hanging);
@@ -196,7 +196,7 @@ impl Simulation {
         keeper.is_none()
     }
 
-    /// All machines are back, and the clients begin nothing new.
+    /// Brings all machines back, and tells the clients to start no new work.
     fn wind_down(&mut self, now: Micros) {
         self.phase = Phase::WindingDown;
         self.oracle.note_settled(Vec::new());
@@ -218,7 +218,7 @@ impl Simulation {
         }
     }
 
-    /// Whether all clients are done; a violation when that takes too long.
+    /// Whether all clients are done. Reports a violation if that takes too long.
     fn is_at_rest(&mut self, now: Micros) -> bool {
         let role = match self.phase {
             Phase::WindingDown => Role::Changes,
@@ -249,7 +249,7 @@ impl Simulation {
         is_at_rest
     }
 
-    /// Explains the keys that a text names.
+    /// Lists the partition name of each history key that a text mentions.
     pub(super) fn names_in(&self, text: &str) -> String {
         let mut names = String::new();
         let mut words = text.split(|letter: char| !letter.is_alphanumeric());
@@ -281,7 +281,7 @@ impl Simulation {
         self.start_client(Box::new(Reader::new(plan)));
     }
 
-    /// Adds a client to a run that is under way.
+    /// Adds a client to a run in progress.
     pub(super) fn start_client(&mut self, workload: Box<dyn Workload>) -> ClientId {
         let id = ClientId(self.clients.len());
         let random = Random::named(self.plan.seed, &format!("client {}", id.0));
@@ -296,14 +296,14 @@ impl Simulation {
         id
     }
 
-    /// The rules for a cluster at rest.
+    /// Checks the invariants of a cluster at rest.
     fn check_rest(&mut self) {
         for machine in &mut self.machines {
             show_rest(machine, |sight| self.oracle.see(sight));
         }
     }
 
-    /// A ticket or a file that belongs to nothing, in words. While clients work, such a thing may exist for a moment.
+    /// Describes a leaked parked request or an orphaned file. While clients work, one may exist briefly.
     fn leftover(&mut self) -> Option<String> {
         let mut present =
             self.machines.iter_mut().filter(|one| !self.away.contains(&one.config().id));
@@ -313,7 +313,7 @@ impl Simulation {
     }
 }
 
-/// Shows all that a machine holds to `see`, if its broker runs.
+/// Calls `see` with a machine's files and requests, if its broker runs.
 fn show_rest<T>(machine: &mut Machine, see: impl FnOnce(&Sight<'_>) -> T) -> Option<T> {
     let files = machine.disk().files().into_iter().map(|(path, _)| path);
     let nameless = machine.nameless_strays();

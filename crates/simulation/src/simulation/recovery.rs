@@ -31,7 +31,7 @@ impl Simulation {
         self.stop(survivor, DOWN_TIME, now);
     }
 
-    /// Takes the next step, if it is due. Returns whether the quorum is recovered, and all machines start.
+    /// Takes the next step, if it is due. Returns true once the quorum is recovered and all machines are starting.
     pub(super) fn recover(&mut self, survivor: MachineId, step: RecoveryStep, now: Micros) -> bool {
         self.oracle.trouble(now + self.aftermath);
         if self.settles.is_overdue(now) {

@@ -1,4 +1,4 @@
-//! Shows the metadata and the replicas of a cluster to the invariants.
+//! Reports the metadata and the replicas of a cluster to the invariants.
 
 use super::{Phase, Simulation};
 use crate::agenda::Micros;
@@ -17,7 +17,7 @@ use headwater_types::{BrokerId, EndOffset, TopicId, buggify};
 use std::sync::Arc;
 
 impl Simulation {
-    /// A machine may have applied metadata.
+    /// Checks a machine's metadata, if it has changed.
     pub(super) fn note_metadata(&mut self, id: MachineId, now: Micros) {
         let Some(node) = self.machines.get(id.0).and_then(Machine::node) else { return };
         let view = node.view();
@@ -47,7 +47,7 @@ impl Simulation {
         }
     }
 
-    /// Looks at the ends of all open logs.
+    /// Checks the end offsets of all open logs.
     pub(super) fn survey(&mut self, now: Micros) {
         let Some(image) = self.oracle.image().cloned() else { return };
         if self.impaired.is_some() && self.away.is_empty() && self.unsettled().is_none() {
@@ -58,7 +58,7 @@ impl Simulation {
         }
     }
 
-    /// A follower has taken an answer. That may have moved the ends of its log, and those of its leader.
+    /// Checks a follower and its leader after a fetch response, which may have moved their end offsets.
     pub(super) fn survey_fetch(&mut self, follower: MachineId, fetch: &AnsweredFetch, now: Micros) {
         let Some(image) = self.oracle.image().cloned() else { return };
         let partition = Known::of(&image, fetch.partition);
@@ -69,7 +69,7 @@ impl Simulation {
         }
     }
 
-    /// Shows the ends of a machine's open logs.
+    /// Reports the end offsets of a machine's open logs to the invariants.
     fn show_replicas<'a>(
         &mut self,
         id: MachineId,
@@ -89,7 +89,7 @@ impl Simulation {
                 let (topic, index, start) = (partition.topic, partition.id.partition, ends.log_start);
                 format!("REPLICA {topic}-{index} holds {start}..{log_end}, committed to {high_watermark}")
             });
-            // A log must not lose records in silence, unless the files that know its end have decayed too.
+            // A log must not lose records silently, unless the files that record its end are damaged too.
             let may_be_short = self.has_decayed(broker, &partition)
                 && (status.is_damaged
                     || self
@@ -119,7 +119,8 @@ impl Simulation {
         }
     }
 
-    /// Shows a controller's message, and for some promises its disk too.
+    /// Reports a Raft message to the invariants. For votes and sampled acknowledgements, it also reports the sender's
+    /// disk.
     pub(super) fn show_raft_message(&mut self, id: MachineId, message: &RaftMessage) {
         self.oracle.see(&Sight::Raft(message));
         if DurablePromises::is_sampled(message)
@@ -130,7 +131,8 @@ impl Simulation {
         }
     }
 
-    /// Shows the disk of each controller that runs. A fault may have damaged the disk of another.
+    /// Reports the disk of each running controller to the invariants. A stopped controller's disk may have been damaged
+    /// by a fault.
     fn show_voters(&mut self) {
         for id in self.machine_ids() {
             if self.machines.get(id.0).and_then(Machine::node).is_some()
@@ -147,7 +149,7 @@ impl Simulation {
         opened.map_err(|error| self.oracle.violated(rule, format!("{}: {error}", id.host()))).ok()
     }
 
-    /// Shows the open log of a leader, and returns it.
+    /// Reports a leader's open log to the invariants, and returns it.
     fn show_leader(
         &mut self,
         id: MachineId,
@@ -161,8 +163,9 @@ impl Simulation {
         self.oracle.see(&Sight::Leading { partition, broker, log });
         let counted = &replica.counted_replicas();
         self.oracle.see(&Sight::Counts { partition, epoch: log.epoch, counted });
-        // The only candidate is elected in any case. Reading the list is slow, so it is read only after a raise.
-        // An unclean election may choose a follower that has not synced its copy yet, and may lose those records.
+        // Skip an ISR of one, whose replica is elected in any case. Reading the list of unsynced topics is slow, so do
+        // it only after `durability` was raised. Skip unclean elections too, which may choose a follower that has not
+        // synced its copy yet, and may lose those records.
         if log.durable_end < log.high_watermark
             && !self.oracle.was_unclean(partition.id)
             && partition.state.isr.len() > 1
@@ -197,8 +200,9 @@ impl Simulation {
         machine.is_some_and(|machine| machine.has_decayed(partition.topic, partition.id.partition))
     }
 
-    /// A broker has given up a log to copy it again. Beside a machine that decays, a sound log may be the only good copy. Under other
-    /// hazards, and after the recovery of a quorum, a leader may truly lack records.
+    /// Checks a broker's decision to discard a log and replicate it again. While another machine has bit rot, a healthy
+    /// log may be the only good copy. Under other hazards, and after a quorum recovery, a leader may really lack
+    /// records.
     pub(super) fn judge_repair(&mut self, id: MachineId, replica: &headwater_node::Replica) {
         if self.hazard() == Hazard::Decay
             && self.phase == Phase::Faults
@@ -220,7 +224,8 @@ impl Simulation {
         );
     }
 
-    /// Compares them when the cluster has settled. If a topic's durability was raised, all of it is synced by now.
+    /// Compares the replicas when the cluster has settled. If a topic's durability was raised, all its records are
+    /// synced by now.
     pub(super) fn compare_replicas_at_rest(&mut self, now: Micros) {
         self.show_voters();
         let by_default = self.plan.syncs_by_default();
@@ -242,7 +247,8 @@ impl Simulation {
     }
 
     fn compare(&mut self, wanted: impl Fn(&TopicImage) -> bool, moment: Moment, now: Micros) {
-        // The oracle follows only the metadata of a cluster. The sweep checks a single machine until it rests.
+        // The oracle tracks metadata only in a cluster. A single machine is compared only at rest, and the sweep checks
+        // it until then.
         let alone = self.machines.first().and_then(Machine::node).filter(|_| moment.is_at_rest);
         let of_alone = || Some(Arc::clone(&alone?.view().image));
         let Some(image) = self.oracle.image().cloned().or_else(of_alone) else { return };
@@ -300,7 +306,8 @@ impl Simulation {
             if !was_unclean && let Some(problem) = self.oracle.program_records().see(stored) {
                 self.oracle.violated(KeptRecords::RULE, problem);
             }
-            // A fault may have destroyed one copy. If a topic allows losses, a cancelled move may drop copies.
+            // Skip this check if a fault may have destroyed a copy, or if the topic allows losses, because a cancelled
+            // reassignment may then drop copies.
             if self.impaired.is_none()
                 && !self.machines.iter().any(Machine::decays)
                 && !self.oracle.enables_unclean_elections(&image, id.topic)

@@ -1,4 +1,4 @@
-//! Whether a cluster has recovered as far as the machines allow that are there.
+//! Checks whether a cluster has recovered as far as its available machines allow.
 
 use super::Simulation;
 use crate::invariants::Known;
@@ -8,7 +8,7 @@ use headwater_metadata::image::Image;
 use headwater_types::BrokerId;
 
 impl Simulation {
-    /// The first machine or partition that has not recovered, in words. `None` for a single machine.
+    /// Describes the first machine or partition that has not recovered. `None` for a single machine.
     pub(super) fn unsettled(&self) -> Option<String> {
         self.plan.cluster.as_ref()?;
         let Some(image) = self.oracle.image() else {
@@ -34,7 +34,8 @@ impl Simulation {
         })
     }
 
-    /// A replica that its broker has yet to remove or to repair, in words. A topic that has rotten may be beyond repair.
+    /// Describes a replica that its broker has yet to remove or repair. A topic whose only good copy was damaged may be
+    /// beyond repair.
     fn stale_replica(&self, partition: &Known<'_>, has_rotten: bool) -> Option<String> {
         partition.state.leader?;
         let present = self.machines.iter().filter(|one| !self.away.contains(&one.config().id));
@@ -55,14 +56,14 @@ impl Simulation {
         let is_complete = !state.replicas.iter().any(is_away);
         let mut present = state.replicas.iter().filter(|broker| !is_away(broker));
         if state.leader.is_none() {
-            // Only replicas that are away may be known to have all records.
+            // A partition may stay leaderless only if all its electable replicas are away.
             return !is_complete && !present.any(|broker| partition.is_candidate(*broker));
         }
         let is_moving = !state.adding_replicas.is_empty() || !state.removing_replicas.is_empty();
         present.all(|broker| state.isr.contains(broker)) && !(is_moving && is_complete)
     }
 
-    /// The first partition whose leader has not committed its whole log although enough replicas are in sync, in words.
+    /// Describes the first partition whose leader has not committed its whole log although enough replicas are in sync.
     pub(super) fn uncommitted(&self) -> Option<String> {
         self.undamaged(self.oracle.image()?).find_map(|partition| {
             let leader = MachineId::of_broker(partition.state.leader?)?;

@@ -1,4 +1,4 @@
-//! Faults as they happen.
+//! Injects the planned faults.
 
 use super::{AFTERMATH, Event, Phase, Simulation};
 use crate::agenda::Micros;
@@ -13,7 +13,7 @@ use headwater_metadata::command::PartitionAlteration;
 /// The name of a count in the report.
 const FLIPPED_BITS: &str = "flipped bits";
 
-/// A [`FaultKind::SlowJoin`] that has not met a join yet.
+/// A [`FaultKind::SlowJoin`] that still waits for a follower to join an ISR.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SlowJoin {
     time: Micros,
@@ -34,7 +34,7 @@ impl Simulation {
         ) || (has_begun && self.impaired.is_none())
     }
 
-    /// Has a fault happen.
+    /// Injects a fault.
     pub(super) fn strike(&mut self, fault: &Fault, now: Micros) {
         let aftermath = if fault.kind.disturbs_cluster() { self.aftermath } else { AFTERMATH };
         self.oracle.trouble(now + fault.kind.lasts() + aftermath);
@@ -155,8 +155,8 @@ impl Simulation {
         }
     }
 
-    /// A leader asks for an in-sync set. If a follower is to join and a fault waits for that, the follower's broker
-    /// restarts before the controller gets the request.
+    /// Handles a leader's request to change an ISR. If it adds a follower and a `SlowJoin` fault is pending, the
+    /// follower's broker restarts before the controller gets the request.
     pub(super) fn slow_down_join(
         &mut self,
         id: MachineId,
@@ -180,7 +180,7 @@ impl Simulation {
         self.agenda.at(now, Event::Roll(follower, down));
     }
 
-    /// All machines, beginning with one.
+    /// All machines in circular order, beginning with `first`.
     fn in_turn_from(&self, first: MachineId) -> impl Iterator<Item = MachineId> + use<> {
         let count = self.machines.len();
         (0..count).map(move |turn| MachineId((first.0 + turn) % count))
@@ -219,7 +219,7 @@ impl Simulation {
         }
     }
 
-    /// Ends a broker now, or at an operation to come.
+    /// Ends a broker now, or at a later disk operation.
     fn end_at(
         &mut self,
         id: MachineId,
@@ -238,7 +238,7 @@ impl Simulation {
         }
     }
 
-    /// The next start of a broker ends at an operation of it.
+    /// Plans a crash at a disk operation of the broker's next startup.
     fn doom_start(&mut self, id: MachineId, end: End, operations: Option<u64>) {
         if let Some(machine) = self.machines.get_mut(id.0) {
             machine.doom_start(end, operations);
@@ -246,7 +246,7 @@ impl Simulation {
     }
 }
 
-/// From whom to whom something goes that gets to this side of a connection.
+/// The sender and the receiver of the traffic that arrives at side `to`.
 fn direction(client: Party, server: Party, to: Side) -> (Party, Party) {
     match to {
         Side::Client => (server, client),

@@ -1,4 +1,4 @@
-//! Checks the files of the clean stop at the end of a run, as `headwater log verify --deep` does.
+//! Checks the files after the clean stop at the end of a run, as `headwater log verify --deep` does.
 
 use super::Simulation;
 use crate::invariants::{Known, Sight};
@@ -13,12 +13,13 @@ use std::path::PathBuf;
 pub(super) struct Verification {
     /// The files in which faults have changed bits, on any machine.
     pub flipped: Vec<PathBuf>,
-    /// The folders that are checked after each machine's next stop.
+    /// The partition directories to check after each machine's next stop.
     due: BTreeMap<MachineId, Vec<PathBuf>>,
 }
 
 impl Simulation {
-    /// Chooses the logs that are open now and were never damaged. A stop leaves a closed log as an earlier crash has left it.
+    /// Chooses the logs that are open now and were never damaged. A clean stop does not repair an unopened log after an
+    /// earlier crash.
     pub(super) fn plan_verification(&mut self) {
         for (id, machine) in self.machine_ids().zip(&self.machines) {
             let Some(node) = machine.node().filter(|_| !machine.decays()) else { continue };
@@ -26,7 +27,7 @@ impl Simulation {
             let sound = Known::all(&view.image).filter_map(|partition| {
                 let replica = view.partitions.get(&partition.id)?;
                 let name = format!("{}-{}", partition.topic, partition.id.partition);
-                // In any log folder, because a move copies damage.
+                // Match the partition in any log directory, because a move copies the damage.
                 let mut damaged = self.verification.flipped.iter().filter_map(|file| file.parent());
                 (replica.status().ends.is_some() && !damaged.any(|one| one.ends_with(&name)))
                     .then(|| replica.folder().path().join(name))
@@ -36,7 +37,7 @@ impl Simulation {
         }
     }
 
-    /// A broker has ended.
+    /// Verifies the chosen logs of a broker that has ended.
     pub(super) fn verify_files(&mut self, id: MachineId) {
         let due = self.verification.due.remove(&id);
         let Some((logs, machine)) = due.zip(self.machines.get(id.0)) else { return };

@@ -1,4 +1,4 @@
-//! Reads the bank with `read_committed`, and closes the books once the tellers have gone home.
+//! Reads the bank topic with `read_committed`, and verifies all transfers once the tellers have stopped.
 
 use super::{
     GROUP, IDS, PARTITIONS, RETRY_MS, TOPIC, TRANSACTION_TIMEOUT_MS, found, search,
@@ -31,11 +31,11 @@ pub struct Auditor {
     /// The partition of the last fetch.
     turn: i32,
     under_way: Option<Task>,
-    /// Of the next group whose offset is compared.
+    /// The coordinator of the next group whose offset is compared.
     coordinator: Option<MachineId>,
     /// How many groups have the right offset.
     compared: usize,
-    /// The reason why the books are not closed.
+    /// The reason why the final audit has not finished.
     open_item: Option<String>,
     winding_down: bool,
 }
@@ -43,7 +43,7 @@ pub struct Auditor {
 #[derive(Debug, Default)]
 struct Place {
     position: i64,
-    /// Whether the last answer since the tellers have left had no open transaction and nothing more to read.
+    /// Whether the last response since the tellers stopped showed no open transaction and no more records.
     is_settled: bool,
 }
 

@@ -1,13 +1,13 @@
-//! The transfers of the bank: how each has ended for its teller, and which of its records were read.
+//! The bank's transfers: the outcome that each teller saw, and the records that were read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// How a transfer stands for its teller.
+/// The outcome of a transfer, as its teller knows it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Fate {
-    /// No commit was asked for.
+    /// No commit was requested.
     Uncommitted,
-    /// A commit was asked for, and not confirmed.
+    /// A commit was requested but not confirmed.
     Unknown,
     Committed,
 }
@@ -20,19 +20,19 @@ struct Transfer {
     fate: Fate,
 }
 
-/// A transaction has one outcome in all its partitions and offsets (I9).
+/// Checks that a transaction has the same outcome in all its partitions and offsets (I9).
 #[derive(Debug, Default)]
 pub struct Books {
-    /// By number.
+    /// Indexed by transfer number.
     transfers: Vec<Transfer>,
-    /// The tellers that have not gone home.
+    /// The tellers that are still running.
     tellers: BTreeSet<u32>,
-    /// The producer ids of each transactional id, in the order in which tellers have got them.
+    /// The producer ids of each transactional id, in the order in which the tellers received them.
     producers: BTreeMap<&'static str, Vec<i64>>,
 }
 
 impl Books {
-    /// A teller is at work, or has gone home.
+    /// Records whether a teller is still running.
     pub(super) fn note_teller(&mut self, number: u32, works: bool) {
         match works {
             true => self.tellers.insert(number),
@@ -40,7 +40,7 @@ impl Books {
         };
     }
 
-    /// A teller has got a producer id.
+    /// Records that a teller received a producer id.
     pub(super) fn note_producer(&mut self, id: &'static str, producer: i64) {
         let known = self.producers.entry(id).or_default();
         if !known.contains(&producer) {
@@ -69,7 +69,7 @@ impl Books {
         self.transfers.len() - 1
     }
 
-    /// A commit was sent, or is confirmed.
+    /// Records that a commit was sent or confirmed.
     pub(super) fn note_commit(&mut self, number: usize, is_confirmed: bool) {
         if let Some(transfer) =
             self.transfers.get_mut(number).filter(|one| one.fate != Fate::Committed)
@@ -78,10 +78,10 @@ impl Books {
         }
     }
 
-    /// A `read_committed` consumer has got a record.
+    /// Records that a `read_committed` consumer read a transfer's record.
     ///
     /// # Errors
-    /// It must not have.
+    /// The record was never written, was never committed, or is a duplicate.
     pub(super) fn read(&mut self, number: usize, partition: i32) -> Result<(), String> {
         let transfer =
             self.transfers.get_mut(number).filter(|one| one.partitions.contains(&partition));
@@ -97,7 +97,7 @@ impl Books {
         }
     }
 
-    /// The reason why the books cannot be closed yet.
+    /// The reason why the final audit cannot finish yet.
     pub(super) fn open_item(&self) -> Option<String> {
         if !self.tellers.is_empty() {
             return Some("the tellers".to_owned());

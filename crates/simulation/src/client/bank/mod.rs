@@ -46,11 +46,11 @@ const OFFSET_PARTITIONS: [i32; 2] = [0, 1];
 /// Pause after an error, in ms.
 const RETRY_MS: u64 = 100;
 
-/// Kafka's numbers of the keys that have coordinators.
+/// The key types of FindCoordinator.
 pub(super) const GROUP: i8 = 0;
 pub(super) const TRANSACTION: i8 = 1;
 
-/// Sends what follows to the leader of a partition of the bank. Returns false if it has none.
+/// Directs the following requests to the leader of a partition of the bank topic. Returns false if it has no leader.
 fn turn_to_leader(partition: i32, desk: &mut Desk<'_>) -> bool {
     desk.turn_to_leader_of(TOPIC, partition).is_some()
 }
@@ -82,7 +82,7 @@ pub(super) fn found(response: &FindCoordinatorResponse) -> Option<MachineId> {
     Some(MachineId::of_host(&coordinator.host).unwrap_or(MachineId(0)))
 }
 
-/// Asks for the offset of a transactional id's group, in version 7.
+/// Builds an OffsetFetch request (version 7) for the stable offsets of a transactional id's group.
 fn stable_offset_of(id: &str) -> OffsetFetchRequest {
     let topic = OffsetFetchRequestTopic {
         name: TOPIC.into(),

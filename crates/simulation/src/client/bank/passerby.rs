@@ -1,4 +1,4 @@
-//! A producer that writes once and never returns. Its partition must forget it.
+//! A producer that writes only once. The partition must then expire its producer state.
 
 use super::{RETRY_MS, TOPIC, one_record, turn_to_leader};
 use crate::client::desk::{Desk, Role, Workload};
@@ -10,7 +10,7 @@ use headwater_protocol::messages::produce::ProduceResponse;
 use headwater_protocol::records::{BatchOptions, ProducerStamp};
 use headwater_types::{ProducerEpoch, ProducerId};
 
-/// No run gives out so many producer ids.
+/// Higher than any producer id that a run allocates.
 const FIRST_ID: i64 = 1 << 40;
 
 /// The partition of the bank that it writes to.
@@ -19,11 +19,12 @@ const PARTITION: i32 = 0;
 /// Pause between two requests, in ms.
 const PAUSE_MS: u64 = 10 * RETRY_MS;
 
-/// The passerby.
+/// A producer that writes one record, and then waits for its producer id to expire.
 #[derive(Debug, Default)]
 pub struct Passerby {
     stage: Stage,
-    /// Each attempt has a producer id of its own, because a partition that has forgotten one takes its batch again.
+    /// Each attempt uses a new producer id, because a partition accepts the same batch again once its producer id has
+    /// expired.
     attempts: i64,
     waits: bool,
 }
@@ -37,7 +38,7 @@ enum Stage {
 }
 
 impl Passerby {
-    /// Returns whether a request is under way.
+    /// Returns whether a request is in flight.
     fn send(&mut self, desk: &mut Desk<'_>) -> Option<bool> {
         turn_to_leader(PARTITION, desk).then_some(())?;
         desk.version::<DescribeProducersRequest>()?;
@@ -56,7 +57,7 @@ impl Passerby {
         Some(desk.send(&request, 11, 0))
     }
 
-    /// The stage that an answer leads to.
+    /// Returns the next stage after a response.
     fn read(&self, answer: Answer, desk: &mut Desk<'_>) -> Option<Stage> {
         if self.stage != Stage::IsKnown {
             let response = desk.read::<ProduceResponse>(answer)?;
@@ -102,7 +103,7 @@ impl Workload for Passerby {
         desk.wake_after_ms(PAUSE_MS);
     }
 
-    /// The topic may not exist.
+    /// Gives up an unfinished write, because the topic may not exist.
     fn wind_down(&mut self) {
         if self.stage == Stage::Writes {
             self.stage = Stage::Done;

@@ -1,5 +1,5 @@
-//! A transactional producer that speaks either protocol, one request at a time. It commits, aborts, falls silent, and
-//! starts again.
+//! A transactional producer that uses transaction protocol V1 or V2, one request at a time. It commits, aborts, stalls
+//! and restarts.
 
 use super::{
     GROUP, IDS, OFFSET_PARTITIONS, PARTITIONS, RETRY_MS, TOPIC, TRANSACTION,
@@ -39,16 +39,17 @@ use headwater_protocol::records::{BatchOptions, ProducerStamp};
 use headwater_types::{ErrorCode, ProducerEpoch, ProducerId};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-/// Longest pause between two transfers, in ms. Half of them follow at once, and so meet the markers of the last.
+/// The longest pause between two transfers, in ms. Half of the transfers start without a pause, and so race with the
+/// previous one's markers.
 const PAUSE_MAX_MS: u64 = 1_500;
 
 /// Longest pause of a teller that was fenced, in ms.
 const FENCED_PAUSE_MAX_MS: u64 = 5_000;
 
-/// How often in a row there may be no connection to a coordinator, before it is looked for again.
+/// How many consecutive attempts may find no connection to a coordinator before the teller looks it up again.
 const MISSES_MAX: u32 = 3;
 
-/// How long markers may keep the next transaction waiting while nothing is wrong.
+/// How long markers may delay the next transaction in the absence of faults.
 const MARKERS_MAX: Micros = 3 * crate::agenda::SECOND;
 
 /// The last epoch of a producer id in which a transaction can begin.
@@ -60,62 +61,63 @@ enum Step {
     Create,
     Find(i8),
     Init,
-    /// Behind a silence: asks for the epoch behind its own, which a timeout must leave possible.
+    /// After a stall, requests a bump of the teller's current epoch. This must still work after a transaction timeout.
     Resume,
     Add(i32),
     Write(i32),
-    /// A transactional batch in a request without an id. It must be refused.
+    /// A transactional batch in a request without a transactional id. The broker must reject it.
     WriteWithoutId(i32),
-    /// Behind an end in the second protocol: a late copy of the transfer's batch.
+    /// A late duplicate of the transfer's batch, sent after EndTxn in protocol V2.
     WriteLate(i32),
-    /// Behind a write in the second protocol: a late marker of the transaction before. It must not end this one.
+    /// A late marker of the previous transaction, sent after a write in protocol V2. It must not end the current
+    /// transaction.
     MarkLate(i32),
-    /// The same for a late EndTxn of that transaction (KAFKA-17754).
+    /// A late EndTxn of the previous transaction, which must not end the current one either (KAFKA-17754).
     EndLate,
-    /// An offset outside the transaction that expires at once. Its expiry must not take the transaction's offset along.
+    /// Commits a non-transactional offset that expires at once. Its expiry must not delete the transaction's offset.
     CommitBriefly,
     AddOffsets,
     CommitOffset,
     End {
         commit: bool,
     },
-    /// Behind a commit: the group must not name an older offset.
+    /// Fetches the group's offset after a commit. The coordinator must not return an older offset.
     FetchOffset,
-    /// No request: the teller leaves its transaction to the timeout.
+    /// Sends no request, and lets the transaction time out.
     FallSilent,
 }
 
-/// One teller.
+/// A transactional producer that makes transfers.
 #[derive(Debug)]
 pub struct Teller {
     number: u32,
     hazard: Option<Hazard>,
     pause_max_ms: u64,
-    /// The first one is under way, or is retried.
+    /// The remaining steps. The first one is in flight or being retried.
     steps: VecDeque<Step>,
     waits: bool,
     not_before: Micros,
     misses: u32,
-    /// By the type of the key.
+    /// The coordinator for each key type.
     coordinators: BTreeMap<i8, MachineId>,
     producer: (i64, i16),
     is_second_protocol: bool,
-    /// The producer of the newest transfer.
+    /// The producer id and epoch of the newest transfer.
     writer: (i64, i16),
-    /// The next one of each partition.
+    /// The next sequence number for each partition.
     sequences: BTreeMap<i32, i32>,
-    /// When it has sent its last request.
+    /// When the teller sent its last request.
     asked_at: Micros,
     transfer: usize,
     /// When the transfer began, unless the teller has given a reason to fence it since.
     sound_since: Option<Micros>,
-    /// Since when the coordinator says that markers are missing.
+    /// When the coordinator began to respond with `CONCURRENT_TRANSACTIONS`.
     held_since: Option<Micros>,
     winding_down: bool,
 }
 
 impl Teller {
-    /// Teller 0 has its id alone, and all others share one. It pauses `slowdown` times longer than usual.
+    /// Teller 0 has its own transactional id, and all others share one. Pauses are multiplied by `slowdown`.
     pub fn new(number: u32, hazard: Option<Hazard>, slowdown: u64) -> Self {
         Self {
             number,
@@ -171,9 +173,9 @@ impl Teller {
         self.sound_since = (self.number == 0).then_some(desk.now());
     }
 
-    /// Draws how the transfer ends. It has written to `partition`.
+    /// Randomly chooses how the transfer ends. `partition` is one that it writes to.
     fn plan_end(&mut self, partition: i32, desk: &mut Desk<'_>) {
-        // The rare ends are common where the epochs run out.
+        // Make the rare endings more likely just before the epoch overflows.
         let weight = if self.producer.1 == LAST_EPOCH { 6 } else { 1 };
         if desk.random.per_mille(30 * weight) {
             self.steps.push_back(Step::FallSilent);
@@ -192,7 +194,7 @@ impl Teller {
         let end = Step::End { commit: draw > 4 };
         self.steps.push_back(end);
         if draw > 4 {
-            // As if the first answer were lost.
+            // Sometimes repeat the commit, as if the first response were lost.
             self.steps.extend(desk.random.per_mille(100 * weight).then_some(end));
             self.steps.extend(desk.random.per_mille(300).then_some(Step::FetchOffset));
         }
@@ -216,7 +218,7 @@ impl Teller {
         }
     }
 
-    /// The coordinator that gets a step's request may have moved.
+    /// Looks up the step's coordinator again, because it may have moved.
     fn look_again(&mut self, step: Step) {
         self.misses = 0;
         match step {
@@ -233,10 +235,10 @@ impl Teller {
         }
     }
 
-    /// Returns whether a request is under way.
+    /// Returns whether a request is in flight.
     fn send(&mut self, step: Step, desk: &mut Desk<'_>) -> Option<bool> {
         let (transactional_id, (producer_id, producer_epoch)) = (self.id().into(), self.producer);
-        // The last version of the first protocol, or the first of the second.
+        // The last API version of transaction protocol V1, or the first of V2.
         let version = |last_of_first: i16| last_of_first + i16::from(self.is_second_protocol);
         match step {
             Step::Create | Step::Find(_) | Step::FallSilent => desk.turn_home(),
@@ -306,7 +308,7 @@ impl Teller {
                 ask(&request, version(11), desk)
             }
             Step::MarkLate(partition) => ask(&self.late_marker(partition), 2, desk),
-            // The last version that names a retention.
+            // Version 4 is the last one with a retention time.
             Step::CommitBriefly => ask(&self.brief_offset(), 4, desk),
             Step::AddOffsets => {
                 let group_id = self.id().into();
@@ -419,13 +421,13 @@ impl Teller {
         })
     }
 
-    /// Takes in the answer to a step, and returns its error code.
+    /// Handles the response to a step, and returns its error code.
     fn read(&mut self, step: Step, answer: Answer, desk: &mut Desk<'_>) -> Option<i16> {
         Some(match step {
             Step::Create => {
                 let code = desk.read::<CreateTopicsResponse>(answer)?.topics.first()?.error_code;
                 let is_there = code == 0 || code == ErrorCode::TopicAlreadyExists.code();
-                // Brokers may be missing still.
+                // Retry any other error, because some brokers may not be up yet.
                 if is_there { 0 } else { ErrorCode::RequestTimedOut.code() }
             }
             Step::Find(key_type) => match found(&desk.read(answer)?) {
@@ -464,12 +466,12 @@ impl Teller {
                 }
                 0
             }
-            // Before the marker the batch is a repeat, and behind it its epoch is stale.
+            // Before the marker the batch is a duplicate, and after the marker its epoch is stale.
             Step::WriteLate(_) => match code_of(&desk.read(answer)?)? {
                 code if code == ErrorCode::InvalidProducerEpoch.code() => 0,
                 code => code,
             },
-            // If they do harm, a later step or the auditor sees it.
+            // Ignore these responses. A later step or the auditor detects any harm.
             Step::MarkLate(_) | Step::EndLate | Step::CommitBriefly => 0,
             Step::AddOffsets => desk.read::<AddOffsetsToTxnResponse>(answer)?.error_code,
             Step::CommitOffset => {
@@ -503,7 +505,7 @@ impl Teller {
         })
     }
 
-    /// Returns the error code of the answer.
+    /// Checks the fetched offsets, and returns the response's error code.
     fn check_offset(&self, response: &OffsetFetchResponse, desk: &mut Desk<'_>) -> Option<i16> {
         if response.error_code != 0 {
             return Some(response.error_code);
@@ -512,7 +514,7 @@ impl Teller {
         let is_old = |offset: i64| usize::try_from(offset) != Ok(self.transfer);
         let found =
             partitions.iter().find(|one| is_old(one.committed_offset)).or(partitions.first())?;
-        // A deposed coordinator may name an old one.
+        // A deposed coordinator may return an old offset.
         if found.error_code == 0 && is_old(found.committed_offset) && self.is_undisturbed(desk) {
             let told = format!(
                 "offset {} after the commit of transfer {}",
@@ -523,7 +525,7 @@ impl Teller {
         Some(found.error_code)
     }
 
-    /// Whether neither a fault nor another teller has met the transfer.
+    /// Whether neither a fault nor another teller has affected the transfer.
     fn is_undisturbed(&self, desk: &Desk<'_>) -> bool {
         self.sound_since.is_some_and(|since| {
             desk.oracle.is_calm_for(desk.now() - since) && !desk.oracle.may_time_out_early(since)
@@ -539,7 +541,7 @@ impl Teller {
         self.sequences.clear();
     }
 
-    /// Gives the transfer up, as a program does that starts again.
+    /// Abandons the transfer, like a program that restarts.
     fn start_again(&mut self) {
         self.steps = [Step::Find(TRANSACTION), Step::Init].into();
     }
@@ -570,7 +572,7 @@ impl Teller {
                 }
             }
             Some(error) if error.is_retriable() => {}
-            // The last two are the answers of a deposed coordinator, and those behind a timeout.
+            // The last two errors come from a deposed coordinator, or follow a transaction timeout.
             Some(
                 ErrorCode::ProducerFenced
                 | ErrorCode::InvalidProducerEpoch
@@ -636,13 +638,13 @@ impl Workload for Teller {
         let Some(step) = self.steps.front().copied() else { return };
         match step {
             Step::Create | Step::Find(_) => {}
-            // In the first protocol a late request could join or end the next transaction (KAFKA-17754).
+            // In protocol V1 a late request could join or end the next transaction (KAFKA-17754).
             _ if !self.is_second_protocol => self.start_again(),
             step => self.look_again(step),
         }
     }
 
-    /// A teller goes home in the middle of a transfer too, and leaves it to the timeout.
+    /// A teller may stop in the middle of a transfer, and let its transaction time out.
     fn wake(&mut self, desk: &mut Desk<'_>) {
         desk.oracle.books().note_teller(self.number, !self.is_done());
         if !self.winding_down {

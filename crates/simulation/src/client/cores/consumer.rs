@@ -1,6 +1,5 @@
-//! A program that reads with `headwater-consumer`, by assignment or in a group: it works on records for
-//! a while, commits or has that done, keeps some records longer than others, is silent for too long,
-//! closes and crashes.
+//! A program that reads with `headwater-consumer`, by assignment or in a group. It processes records, commits manually
+//! or automatically, holds some records longer than others, exceeds the poll interval, closes and crashes.
 
 mod rules;
 
@@ -27,54 +26,53 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// How long something may take while nothing is wrong. A client has several connections to a machine
-/// that went without a word, and learns of each when it uses it.
+/// How long an operation may take in the absence of faults. A client may have several connections to a machine that
+/// vanished silently, and it detects each dead one only when it uses it.
 const PATIENCE: Micros = 12 * SECOND;
-/// How long a commit may take, and a close: both have their own limits, of half a minute, and are sent
-/// again in between.
+/// How long a commit or a close may take. Each has its own timeout of 30 s, and retries until then.
 const COMMIT_TIME_MAX: Micros = 80 * SECOND;
-/// Partitions that are read by assignment, at most.
+/// The maximum number of manually assigned partitions.
 const ASSIGNED_MAX: usize = 6;
-/// What a core may ask for at one time: more is a circle.
+/// The maximum number of actions that a core may request at one instant. More indicates an endless loop.
 const STEPS_MAX: usize = 10_000;
 
-/// Where a program has its partitions from.
+/// How a program gets its partitions.
 #[derive(Clone, Debug)]
 pub enum Membership {
-    /// It names them.
+    /// Manual assignment.
     Assigned,
-    /// A group shares them.
+    /// A consumer group assigns them.
     Group(GroupSettings),
 }
 
-/// How a program reads.
+/// The settings of a consumer program.
 #[derive(Clone, Debug)]
 pub struct ConsumerPlan {
-    /// Its number in the history.
+    /// The program's process id in the history.
     pub process: Process,
     /// How many machines there are.
     pub machines: usize,
     /// Where its partitions come from.
     pub membership: Membership,
-    /// As `auto.commit.interval.ms`; `None` where the program commits.
+    /// As `auto.commit.interval.ms`, or `None` if the program commits manually.
     pub auto_commit_ms: Option<u64>,
     /// As `max.poll.records`.
     pub records_max: usize,
     /// As `max.poll.interval.ms`.
     pub poll_interval_max_ms: u64,
-    /// Mean time that it works on what it got.
+    /// The mean time to process the records of one poll.
     pub work: Micros,
 }
 
-/// The longest wait for records. A poll that outlasts the faults must end while the run may still come to rest.
+/// The longest wait for records. A poll that outlasts the faults must end early enough for the run to settle.
 const POLL_TIME_MAX: Micros = 60 * SECOND;
 
 /// What the program does with its consumer.
 #[derive(Debug)]
 enum Doing {
-    /// Waits for records, until it loses patience.
+    /// Waits for records, at most until `until`.
     Polls { operation: OperationId, since: Micros, until: Micros, rebalanced: Vec<Key> },
-    /// Works on what it got, until then.
+    /// Processes the polled records until `until`.
     Works { until: Micros },
     /// Waits for a commit.
     Commits { id: CommitId, since: Micros },
@@ -84,7 +82,7 @@ enum Doing {
     Over,
 }
 
-/// A record that is worked on for longer than the others of its batch.
+/// A record that takes longer to process than the rest of its batch.
 #[derive(Debug)]
 struct Held {
     partition: TopicPartition,
@@ -94,7 +92,7 @@ struct Held {
     until: Micros,
 }
 
-/// An offset on its way to the group.
+/// An offset commit in flight.
 #[derive(Clone, Copy, Debug)]
 struct Committing {
     key: Key,
@@ -109,18 +107,18 @@ pub struct ConsumerProgram {
     core: Consumer,
     under_way: UnderWay<Outcome>,
     doing: Doing,
-    /// The batch that it works on.
+    /// The batch being processed.
     given: Vec<(Key, i64)>,
     held: Vec<Held>,
-    /// What it was given and has not done with, by partition.
+    /// The offsets that were polled but not yet processed, by partition.
     unfinished: BTreeMap<Key, BTreeSet<i64>>,
-    /// Offsets on their way to the group, with what it had at least when they were sent.
+    /// The offset commits in flight, each with a lower bound of the group's offset when it was sent.
     committing: BTreeMap<PartitionKey, Committing>,
-    /// What the group had at least when its offsets were asked for, by ticket.
+    /// For each offset fetch, by ticket: lower bounds of the group's offsets when the request was sent.
     floors: BTreeMap<u64, BTreeMap<PartitionKey, i64>>,
-    /// Whether there is a consumer: not before the first, and not after one was closed.
+    /// Whether a consumer is open. False before the first start and after a close.
     is_open: bool,
-    /// Whether the consumer says that it has ended.
+    /// Whether the consumer's core has reported that it is finished.
     finished: bool,
     winding_down: bool,
 }
@@ -133,7 +131,7 @@ impl ConsumerProgram {
             core: Consumer::new(settings(&plan, seed), 0),
             wires,
             under_way: UnderWay::default(),
-            // Its first work is to wait until there is something to read.
+            // Start by waiting until there is something to read.
             doing: Doing::Works { until: 2 * SECOND },
             given: Vec::new(),
             held: Vec::new(),
@@ -154,7 +152,7 @@ impl ConsumerProgram {
         }
     }
 
-    /// The program begins, for the first time or after its end.
+    /// Starts or restarts the program.
     fn start(&mut self, scene: &mut Scene<'_>) {
         scene.oracle.history().crash(self.plan.process);
         let seed = scene.random.draw().max(1);
@@ -199,7 +197,7 @@ impl ConsumerProgram {
         scene.oracle.history().assign(self.plan.process, keys, Start::Beginning);
     }
 
-    /// The application's part: says whether it did something.
+    /// Runs the application's side. Returns whether it made progress.
     fn apply(&mut self, scene: &mut Scene<'_>) -> bool {
         self.release(scene);
         match &self.doing {
@@ -234,7 +232,7 @@ impl ConsumerProgram {
         }
     }
 
-    /// The work is done: what next?
+    /// Chooses the next activity after processing has finished.
     fn choose(&mut self, scene: &mut Scene<'_>) {
         if !self.is_open {
             if scene.oracle.topics().all(|topic| topic.kind != TopicKind::Stable) {
@@ -250,13 +248,13 @@ impl ConsumerProgram {
         let chance = if self.winding_down { 1_000 } else { scene.random.below(1_000) };
         match chance {
             0..5 => {
-                // It crashes: what it worked on is nobody's, until somebody gets it again.
+                // Crash. The records in progress stay unprocessed until a consumer polls them again.
                 self.start(scene);
                 self.poll(scene);
             }
             5..12 => self.close(scene),
             12..20 => {
-                // Long enough, or nearly, for its partitions to go to others.
+                // Stall for about the poll interval, so that the group may reassign the partitions.
                 let time = scene.random.between(1, 2 * self.plan.poll_interval_max_ms);
                 self.doing = Doing::Works { until: scene.now + time * MS };
             }
@@ -300,14 +298,14 @@ impl ConsumerProgram {
         self.doing = Doing::Closes { since: scene.now };
     }
 
-    /// Takes what there is while the program waits for records.
+    /// Takes the core's next result during a poll.
     fn take(&mut self, scene: &mut Scene<'_>) -> bool {
         match self.core.take_next() {
             Next::Nothing => {
                 self.must_not_starve(scene);
                 let Doing::Polls { until, .. } = self.doing else { return false };
                 if until <= scene.now {
-                    // As when the future is dropped.
+                    // Cancel the poll, as if its future were dropped.
                     self.end_poll(Vec::new(), scene);
                     return true;
                 }
@@ -315,7 +313,7 @@ impl ConsumerProgram {
                 false
             }
             Next::Records(broker, mut fetched) => {
-                // Whoever is late takes what it can get.
+                // Take larger batches while winding down, to catch up.
                 let most = if self.winding_down { 500 } else { self.plan.records_max };
                 let (taken, source) = (fetched.take(most), fetched.source().clone());
                 match taken {
@@ -339,7 +337,7 @@ impl ConsumerProgram {
                 true
             }
             Next::Error(error) => {
-                // A cluster that was never reached may be none, and the program is told.
+                // If the cluster was never reached, it may not exist, so the consumer reports that to the program.
                 let passes = error.disposition() == Disposition::Retriable
                     || (scene.oracle.is_cluster() && is_not_known(&error))
                     || (scene.oracle.may_report_damage() && is_corrupt(&error));
@@ -362,14 +360,14 @@ impl ConsumerProgram {
                 rebalanced.push(place.key);
             }
             if !matches!(change, Rebalance::Assigned(_)) {
-                // Whoever has it next gets what is not committed.
+                // The next owner reads the uncommitted records again.
                 self.unfinished.remove(&place.key);
                 self.held.retain(|held| held.key != place.key);
             }
         }
     }
 
-    /// Records came: the program works on them from now on.
+    /// Checks the polled records, and starts processing them.
     fn got(&mut self, source: &TopicPartition, records: Vec<Record>, scene: &mut Scene<'_>) {
         let Some(place) = place_of(source, scene) else { return };
         let mut seen = Vec::new();
@@ -413,7 +411,7 @@ impl ConsumerProgram {
         }
     }
 
-    /// The program has done with the last batch, but for what it holds.
+    /// Marks the last batch as processed, except for the held records.
     fn finish_given(&mut self, scene: &mut Scene<'_>) {
         for (key, offset) in std::mem::take(&mut self.given) {
             self.finish(key, offset, scene);
@@ -443,7 +441,7 @@ impl ConsumerProgram {
         }
     }
 
-    /// Whether everything was read that is known to be there.
+    /// Whether all records that are known to be committed were read.
     fn has_read_all(&self, scene: &mut Scene<'_>) -> bool {
         match self.group() {
             Some(group) => {
@@ -465,7 +463,8 @@ impl ConsumerProgram {
         scene.oracle.violated(rule, format!("{}: {error}", self.name()));
     }
 
-    /// The shell's part: does what the core wants, and says when it wants to be asked again.
+    /// Acts as the shell, and carries out the core's actions. Returns whether it made progress, and when to poll the
+    /// core again.
     fn carry_out(&mut self, scene: &mut Scene<'_>) -> (bool, u64) {
         let group_id = self.group().map(Arc::from);
         for step in 0.. {

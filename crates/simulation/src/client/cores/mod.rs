@@ -1,6 +1,6 @@
-//! Programs on the client libraries: the cores of `headwater-producer` and `headwater-consumer`, with
-//! the calls of their crates ([`calls`](headwater_client::calls)) between them and the simulated
-//! network. What tokio's shells do beside that, sockets, tasks and timers, is [`Wires`] here.
+//! Programs that use the client libraries. The cores of `headwater-producer` and `headwater-consumer` reach the
+//! simulated network through their crates' [`calls`](headwater_client::calls). [`Wires`] replaces the rest of the tokio
+//! shells: sockets, tasks and timers.
 
 mod consumer;
 mod producer;
@@ -16,31 +16,31 @@ use crate::network::PipeId;
 use crate::oracle::Oracle;
 use crate::random::Random;
 
-/// What a program acts with.
+/// The context in which a program runs.
 pub struct Scene<'a> {
-    /// What time it is.
+    /// The current time.
     pub now: Micros,
-    /// Chance.
+    /// The random number generator.
     pub random: &'a mut Random,
-    /// What is known from outside.
+    /// The oracle, which observes and checks the whole run.
     pub oracle: &'a mut Oracle,
 }
 
-/// An application and the library in it.
+/// An application together with its client library.
 pub trait Program {
-    /// A short word.
+    /// A short name.
     fn name(&self) -> String;
 
-    /// What it still waits for; `None` when all is done.
+    /// Describes the unfinished work, or returns `None` when all is done.
     fn missing(&self) -> Option<String>;
 
-    /// Nothing new is to be begun.
+    /// Stops starting new work.
     fn wind_down(&mut self);
 
     /// Its connections.
     fn wires(&self) -> &Wires;
 
-    /// Does everything that can be done now, and tells the wires when to come again.
+    /// Does all work that is possible now, and schedules the next wake-up with the `Wires`.
     fn go_on(&mut self, scene: &mut Scene<'_>);
 }
 
@@ -51,7 +51,7 @@ pub struct Running<P> {
 }
 
 impl<P: Program> Running<P> {
-    /// A program that begins with its first turn.
+    /// Wraps a program, and schedules it to start at once.
     pub fn new(program: P, random: Random) -> Self {
         program.wires().wake_at_ms(0);
         Self { program, random }

@@ -1,5 +1,5 @@
-//! A program that sends with `headwater-producer`: it lets batches linger, flushes, closes in time or
-//! not, and crashes. What it is promised of each record is asked of each record.
+//! A program that sends with `headwater-producer`. It lets batches linger, flushes, closes with or without enough time,
+//! and crashes. It checks the producer's guarantees for every record.
 
 use super::super::RECORD_KEYS;
 use super::super::records::content;
@@ -24,22 +24,22 @@ use std::time::Duration;
 
 use super::wires::Wire;
 
-/// What records are stamped with at the beginning of a simulation.
+/// The record timestamp at the start of a simulation.
 const BEGIN_WALL_MS: i64 = 1_700_000_000_000;
-/// How much later than promised an outcome may be told: cores count whole milliseconds.
+/// How long after its deadline an outcome may be reported, because cores count whole milliseconds.
 const SLACK: Micros = 5 * MS;
-/// How long something may take beyond its own waits while nothing is wrong. A client has several
-/// connections to a machine that went without a word, and learns of each when it uses it.
+/// How long an operation may take beyond its configured waits in the absence of faults. A client may have several
+/// connections to a machine that vanished silently, and it detects each dead one only when it uses it.
 const PATIENCE: Micros = 12 * SECOND;
 
-/// How a program sends.
+/// The settings of a producer program.
 #[derive(Clone, Debug)]
 pub struct ProgramPlan {
-    /// Its number in the history.
+    /// The program's process id in the history.
     pub process: Process,
     /// How many machines there are.
     pub machines: usize,
-    /// The library's settings.
+    /// As `enable.idempotence`.
     pub idempotent: bool,
     /// As `acks`.
     pub acks: Acks,
@@ -57,9 +57,9 @@ pub struct ProgramPlan {
     pub request_ms: u64,
     /// As `compression.type`.
     pub compression: Compression,
-    /// Mean time between two loops that send.
+    /// The mean time between two bursts of sends.
     pub every: Micros,
-    /// Records of such a loop, at most.
+    /// The maximum number of records in a burst.
     pub records_max: u64,
 }
 
@@ -83,7 +83,7 @@ impl ProgramPlan {
     }
 }
 
-/// The configuration of a client whose bootstrap servers are so many machines.
+/// The configuration of a client that bootstraps from the first `machines` machines.
 pub(super) fn client_config(request_ms: u64, machines: usize) -> ClientConfig {
     let address = |machine| Address { host: MachineId(machine).host(), port: 9092 };
     ClientConfig {
@@ -92,7 +92,7 @@ pub(super) fn client_config(request_ms: u64, machines: usize) -> ClientConfig {
     }
 }
 
-/// Something that was under way has ended.
+/// The result of a completed call.
 enum Ended {
     Refreshed(Result<(), CallError>),
     Identified(Result<Identity, ProduceError>),
@@ -100,14 +100,14 @@ enum Ended {
     Answered(Dispatch, Answer),
 }
 
-/// The way to one broker: one request after the other is handed over.
+/// The send queue for one broker. Requests are handed to the connection one at a time.
 #[derive(Default)]
 struct Lane {
     waiting: VecDeque<Dispatch>,
     is_sending: bool,
 }
 
-/// One record whose outcome was not told.
+/// A record whose outcome has not been reported yet.
 struct Untold {
     operation: OperationId,
     place: Partition,
@@ -121,11 +121,11 @@ enum Doing {
     Sends,
     /// Waits for `flush`.
     Flushes { end: u64, since: Micros },
-    /// Waits for `close`, until then.
+    /// Waits for `close`, at most until `until`.
     Closes { since: Micros, until: Micros },
 }
 
-/// A record for which there is no room, or whose topic is not known.
+/// A record that waits for buffer space or for its topic's metadata.
 struct Draft {
     value: u64,
     place: Partition,
@@ -139,9 +139,9 @@ pub struct ProducerProgram {
     core: Producer<u64>,
     lanes: BTreeMap<BrokerId, Lane>,
     under_way: UnderWay<Ended>,
-    /// Dispatches that the core has not back.
+    /// The number of dispatches that have not been returned to the core.
     dispatched: usize,
-    /// By batch and number.
+    /// Keyed by batch token and index in the batch.
     untold: BTreeMap<(u64, u32), Untold>,
     next_batch: u64,
     draft: Option<Draft>,
@@ -169,7 +169,7 @@ impl ProducerProgram {
         }
     }
 
-    /// The program ends, as it wanted or not, and is started again.
+    /// Restarts the program after a close or a crash.
     fn start_again(&mut self, scene: &mut Scene<'_>) {
         for (_, lost) in std::mem::take(&mut self.untold) {
             scene.oracle.complete(lost.operation, Outcome::info());
@@ -185,7 +185,7 @@ impl ProducerProgram {
         self.doing = Doing::Sends;
     }
 
-    /// The application's part: says whether it did something.
+    /// Runs the application's side. Returns whether it made progress.
     fn apply(&mut self, scene: &mut Scene<'_>) -> bool {
         match self.doing {
             Doing::Sends => self.send_some(scene),
@@ -205,7 +205,7 @@ impl ProducerProgram {
                         return false;
                     }
                     self.core.abandon();
-                    // Outcomes first.
+                    // Wait for the abandoned records' outcomes before restarting.
                     self.doing = Doing::Closes { since, until: Micros::MAX };
                     return true;
                 }
@@ -218,7 +218,7 @@ impl ProducerProgram {
         }
     }
 
-    /// Flush and close wait for records, and each of those has its time.
+    /// Checks that a flush or close ends within the delivery timeout, because each record that it waits for does.
     fn must_end(&mut self, rule: &'static str, since: Micros, scene: &mut Scene<'_>) {
         if scene.now > since + self.plan.delivery_ms * MS + SLACK {
             scene.oracle.violated(rule, format!("{}: it began at {since} us", self.name()));
@@ -261,7 +261,7 @@ impl ProducerProgram {
         true
     }
 
-    /// Hands a record over, or keeps it until there is room. Says whether it was taken.
+    /// Passes a record to the producer, or keeps it until there is buffer space. Returns false if it was kept.
     fn push(&mut self, draft: Draft, scene: &mut Scene<'_>) -> bool {
         let Draft { value, place, since } = &draft;
         let key = (value % RECORD_KEYS).to_be_bytes();
@@ -284,7 +284,7 @@ impl ProducerProgram {
                 true
             }
             Err(Refused::Full | Refused::NotKnown { .. }) => {
-                // Memory is free again at the latest when the oldest records have had their time.
+                // Buffer memory is freed at the latest when the oldest records time out.
                 let time = (self.plan.delivery_ms + self.plan.request_ms) * MS + PATIENCE;
                 if scene.now > since + time && scene.oracle.is_calm_for(PATIENCE) {
                     let what = format!("{}: since {since} us, {}", self.name(), place.topic);
@@ -304,7 +304,7 @@ impl ProducerProgram {
         }
     }
 
-    /// Carries out what the core wants.
+    /// Carries out an action of the core.
     fn act(&mut self, action: Action<u64>, scene: &mut Scene<'_>) {
         match action {
             Action::Send(dispatch) => {
@@ -342,7 +342,7 @@ impl ProducerProgram {
         }
     }
 
-    /// Gives a broker its next request, once it has taken the one before.
+    /// Starts sending a broker's next request, once the previous one has been sent.
     fn hand_over(&mut self, broker: BrokerId) {
         let Some(lane) = self.lanes.get_mut(&broker).filter(|lane| !lane.is_sending) else {
             return;
@@ -392,7 +392,7 @@ impl ProducerProgram {
         self.core.answered(scene.now / MS, dispatch, answer);
     }
 
-    /// A record's outcome is known.
+    /// Checks a record's outcome, and adds it to the history.
     fn tell(
         &mut self,
         untold: Untold,
@@ -418,7 +418,8 @@ impl ProducerProgram {
                 }
                 if *error != ProduceError::Closed
                     && place.kind != TopicKind::Victim
-                    // What was begun in bad times, a connection above all, has its own time to fail.
+                    // An operation that began during a fault, especially a connection attempt, may fail later by its
+                    // own timeout.
                     && scene.oracle.is_calm_for(took + PATIENCE)
                 {
                     let what = format!("{}: {error}", self.name());
@@ -439,7 +440,7 @@ impl ProducerProgram {
         scene.oracle.complete(operation, Outcome::ok(vec![Seen::Sent(offset)]));
     }
 
-    /// What is promised whatever happens.
+    /// Checks the guarantees that hold even during faults.
     fn check(&mut self, next_ms: u64, scene: &mut Scene<'_>) {
         let now_ms = scene.now / MS;
         if next_ms <= now_ms {
@@ -459,8 +460,8 @@ impl ProducerProgram {
     }
 }
 
-/// A partition to write to. Names do not tell a topic from the one before it, so that those that
-/// come and go are left to others.
+/// Chooses a partition to write to. It skips topics that are deleted and recreated, because a name does not distinguish
+/// their incarnations.
 fn choose(scene: &mut Scene<'_>) -> Option<Partition> {
     let stays = |place: &&Partition| place.kind != TopicKind::Passing;
     let known: Vec<&Partition> = scene.oracle.partitions().filter(stays).collect();

@@ -1,5 +1,5 @@
-//! What the shells do with sockets, done with the simulated network: a connection for each broker and
-//! purpose, opened when it is needed, and again with back-off when it failed.
+//! Replaces the shells' sockets with the simulated network. There is one connection for each broker and purpose. It is
+//! opened on demand, and reopened with backoff after a failure.
 
 use super::super::{Wish, bytes_of, judge_end};
 use crate::agenda::{MS, Micros};
@@ -21,13 +21,13 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// Connections that may not hold each other up: long polls have their own.
+/// Distinguishes connections that must not block each other. Long polls have their own.
 pub type Purpose = u8;
 
-/// Whom a connection is for, and what for.
+/// The key of a connection: its purpose and its peer.
 type Place = (Purpose, Peer);
 
-/// Where an answer is put for whoever waits for it.
+/// Passes a response to the future that waits for it.
 type Cell = Arc<Mutex<Option<Result<Answer, ConnectionError>>>>;
 
 /// All connections of one client, as the calls of its core use them.
@@ -42,25 +42,26 @@ pub struct Wires {
 #[derive(Debug)]
 struct Shared {
     now: Micros,
-    /// The earliest time for which somebody waits, as of the last look.
+    /// The earliest wake-up time requested since the last `set_now`.
     timer_ms: u64,
     cluster: Arc<Cluster>,
     repeats: Repeats,
     slots: BTreeMap<Place, Slot>,
-    /// Connections that were wished for and have no name yet.
+    /// Connections that were requested and have no `PipeId` yet.
     asked: VecDeque<Place>,
     open: BTreeMap<PipeId, Open>,
     wishes: Vec<Wish>,
 }
 
-/// The place of one connection.
+/// The state of the connection for one peer and purpose.
 #[derive(Debug)]
 struct Slot {
     broker: Broker,
     state: State,
     backoff: Backoff,
     not_before_ms: u64,
-    /// Attempts that failed, with the last reason: who waited for one of them need not try again.
+    /// The number of failed attempts; `last` has the latest error. A caller that waited for a failed attempt need not
+    /// make another.
     failures: u64,
     last: Option<CallError>,
 }
@@ -81,7 +82,7 @@ struct Open {
 }
 
 impl Wires {
-    /// A client that has connected to nobody yet.
+    /// A client without connections.
     pub fn new(config: ClientConfig, seed: u64, now: Micros) -> Self {
         let shared = Shared {
             now,
@@ -97,25 +98,25 @@ impl Wires {
         Self { purpose: 0, config: Arc::new(config), seed, shared }
     }
 
-    /// The same client with connections for something else.
+    /// The same client, using the connections of another purpose.
     pub fn for_purpose(&self, purpose: Purpose) -> Self {
         Self { purpose, ..self.clone() }
     }
 
-    /// Sets the time, and forgets for when anybody waits: whoever still does says so again.
+    /// Sets the time, and clears the wake-up timer. Futures that still wait set it again.
     pub fn set_now(&self, now: Micros) {
         let mut shared = self.shared.lock();
         shared.now = now;
         shared.timer_ms = u64::MAX;
     }
 
-    /// Asks to be woken at that time, or before.
+    /// Requests a wake-up no later than `ms`.
     pub fn wake_at_ms(&self, ms: u64) {
         let mut shared = self.shared.lock();
         shared.timer_ms = shared.timer_ms.min(ms);
     }
 
-    /// When something is due.
+    /// The time of the next timer or deadline.
     pub fn wakes_at(&self) -> Option<Micros> {
         let shared = self.shared.lock();
         let openings = shared.slots.values().filter_map(|slot| match slot.state {
@@ -127,7 +128,7 @@ impl Wires {
         (due_ms < u64::MAX).then(|| due_ms.saturating_mul(MS))
     }
 
-    /// Time has passed: what took too long is given up.
+    /// Times out overdue connection attempts and requests.
     pub fn tick(&self, name: &dyn Fn() -> String, oracle: &mut Oracle) {
         let shared = &mut *self.shared.lock();
         let now_ms = shared.now / MS;
@@ -145,7 +146,7 @@ impl Wires {
         shared.hand_out(name, oracle);
     }
 
-    /// A connection that was wished for has a name now.
+    /// Assigns `pipe` to the oldest requested connection.
     pub fn connecting(&self, pipe: PipeId) {
         let shared = &mut *self.shared.lock();
         let until_ms = shared.now / MS + millis(self.config.connect_timeout);
@@ -153,12 +154,12 @@ impl Wires {
         let slot = place.and_then(|place| shared.slots.get_mut(&place));
         match slot.filter(|slot| matches!(slot.state, State::Asked)) {
             Some(slot) => slot.state = State::Opening { pipe, until_ms },
-            // It was wished for by a program that has ended meanwhile.
+            // The program that requested the connection has ended meanwhile.
             None => shared.wishes.push(Wish::Close(pipe)),
         }
     }
 
-    /// A connection is there.
+    /// Handles an established connection.
     pub fn connected(&self, pipe: PipeId) {
         let shared = &mut *self.shared.lock();
         let opening =
@@ -171,7 +172,7 @@ impl Wires {
         shared.open.insert(pipe, Open { place, connection });
     }
 
-    /// Bytes came.
+    /// Handles received bytes.
     pub fn receive(
         &self,
         pipe: PipeId,
@@ -186,7 +187,7 @@ impl Wires {
         }
     }
 
-    /// A connection is gone, or did not come about.
+    /// Handles a connection that was closed or could not be established.
     pub fn closed(&self, pipe: PipeId, name: &dyn Fn() -> String, oracle: &mut Oracle) {
         let shared = &mut *self.shared.lock();
         let now_ms = shared.now / MS;
@@ -202,7 +203,7 @@ impl Wires {
         }
     }
 
-    /// The program was ended, and with it all its connections; another one begins.
+    /// Closes all connections and resets the client, because the program restarts.
     pub fn start_again(&mut self, seed: u64) {
         self.seed = seed;
         let shared = &mut *self.shared.lock();
@@ -218,7 +219,7 @@ impl Wires {
         shared.cluster = Arc::default();
     }
 
-    /// What the network is to do.
+    /// Takes the pending network actions.
     pub fn take_wishes(&self) -> Vec<Wish> {
         let shared = &mut *self.shared.lock();
         for (&pipe, open) in &mut shared.open {
@@ -231,7 +232,7 @@ impl Wires {
 }
 
 impl Shared {
-    /// Gives answers to those who wait for them.
+    /// Delivers responses to the futures that wait for them.
     fn hand_out(&mut self, name: &dyn Fn() -> String, oracle: &mut Oracle) {
         let now_ms = self.now / MS;
         let mut over = Vec::new();
@@ -281,7 +282,7 @@ impl Slot {
         self.last = Some(error);
     }
 
-    /// Its connection is over.
+    /// Handles the end of the slot's connection.
     fn ended(&mut self, now_ms: u64, pipe: PipeId, cause: ConnectionError) {
         match &self.state {
             State::Ready { pipe: current, .. } if *current == pipe => self.state = State::Idle,
@@ -429,7 +430,7 @@ pub struct Wire {
 }
 
 impl Wire {
-    /// Does something with the connection once it takes requests.
+    /// Calls `act` once the connection accepts requests.
     fn when_open<T>(
         &self,
         api: ApiKey,
@@ -447,7 +448,7 @@ impl Wire {
             return Poll::Pending;
         }
         match act(&mut open.connection, now_ms) {
-            // An answer makes room.
+            // Wait until a response frees an in-flight slot.
             Err(SendError::Full { .. }) => Poll::Pending,
             outcome => Poll::Ready(outcome.map_err(failed)),
         }
@@ -500,7 +501,7 @@ impl Link for Wire {
     }
 }
 
-/// An answer on its way.
+/// A future for a response.
 pub struct Pending<R> {
     broker: Broker,
     cell: Cell,

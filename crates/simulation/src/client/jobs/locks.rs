@@ -30,7 +30,7 @@ pub(super) struct Lock {
     pub job: Option<Value>,
 }
 
-/// The locks in one partition's answer, in order.
+/// The locks in one partition's response, in offset order.
 pub(super) fn locks_in(data: PartitionData) -> Result<Vec<Lock>, String> {
     let mut jobs = BTreeMap::new();
     for record in records_in(data.records)? {
@@ -53,7 +53,7 @@ pub(super) fn locks_in(data: PartitionData) -> Result<Vec<Lock>, String> {
 pub(super) struct Acks(pub BTreeMap<i32, Vec<(i64, i8)>>);
 
 impl Acks {
-    /// Decides on all locks, or renews them.
+    /// Chooses an acknowledgement type for each lock, or renews all of them.
     pub fn draw(locks: &BTreeMap<i32, Vec<Lock>>, renews: bool, random: &mut Random) -> Self {
         let mut decide = |job: Option<Value>| match job {
             None => GAP,
@@ -74,7 +74,8 @@ impl Acks {
         all
     }
 
-    /// One batch for each run of offsets. It has one type for each, unless all are equal.
+    /// Builds one batch for each run of consecutive offsets. A batch has one type per offset, or a single type if all
+    /// are equal.
     pub fn batches(&self, partition: i32) -> Vec<AcknowledgementBatch> {
         let acks = self.0.get(&partition).map(Vec::as_slice).unwrap_or_default();
         let batch = |run: &[(i64, i8)]| {
@@ -111,7 +112,7 @@ impl Acks {
 pub(super) fn status_of(code: i16, desk: &mut Desk<'_>) -> Option<AckStatus> {
     use ErrorCode::{InvalidRecordState, InvalidRequest};
     use ErrorCode::{InvalidShareSessionEpoch, ShareSessionNotFound};
-    // As in Kafka, the second is the answer of a new leader that has not handed out the offset yet.
+    // As in Kafka, a new leader that has not handed out the offset yet returns `InvalidRequest`.
     check_code(code, &[InvalidRecordState, InvalidRequest], "an acknowledgement", desk);
     match ErrorCode::from_code(code)? {
         ErrorCode::None => Some(AckStatus::Confirmed),

@@ -16,21 +16,21 @@ use std::collections::BTreeSet;
 /// The epoch with which a member leaves.
 const LEAVING: i32 = -1;
 
-/// One member.
+/// The state of one share group member.
 #[derive(Debug, Default)]
 pub(super) struct Membership {
-    /// The partitions of the one topic.
+    /// The assigned partitions of the group's only topic.
     pub assignment: BTreeSet<i32>,
     pub topic: TopicId,
     /// When the next request is due.
     pub due_at: Micros,
     epoch: i32,
-    /// Without one, the request is a FindCoordinator.
+    /// While the coordinator is unknown, the next request is a FindCoordinator.
     coordinator: Option<MachineId>,
 }
 
 impl Membership {
-    /// Returns whether a request is under way. Now and then the member leaves, and joins again.
+    /// Sends the next request, and returns whether it is in flight. Occasionally the member leaves and rejoins.
     pub fn send(&mut self, member: &str, desk: &mut Desk<'_>) -> bool {
         let is_sent = match self.coordinator {
             None => ask(&search(GROUP, GROUP_ID), desk),
@@ -41,7 +41,8 @@ impl Membership {
                     group_id: GROUP_ID.into(),
                     member_id: member.into(),
                     member_epoch: if leaves { LEAVING } else { self.epoch },
-                    // So each answer has the assignment, also after one was lost.
+                    // Always send the subscription, so that each response has the assignment, even after a lost
+                    // response.
                     subscribed_topic_names: Some(vec![TOPIC.into()]),
                     ..Default::default()
                 };

@@ -1,7 +1,8 @@
-//! A queue of jobs that a share group works off, in raw requests.
+//! A job queue that a share group processes with raw requests.
 //!
-//! The [`Submitter`] sets the group up, and writes jobs with and without transactions. The [`Worker`]s are its members. The
-//! [`Monitor`] reads the dead letters and the lag, and ends the work. `headwater-history` judges their events.
+//! The [`Submitter`] sets the group up, and writes jobs with and without transactions. The [`Worker`]s are the group's
+//! members. The [`Monitor`] reads the dead letters and the lag, and ends the work. `headwater-history` checks their
+//! events.
 
 mod locks;
 mod membership;
@@ -33,7 +34,7 @@ const LETTERS_PARTITIONS: i32 = 2;
 /// The pause after an error, in ms.
 const RETRY_MS: u64 = 100;
 
-/// The group and its topic.
+/// The settings of the share group and its topic.
 #[derive(Clone, Copy, Debug)]
 pub struct JobsPlan {
     /// How many members the group has.
@@ -61,7 +62,7 @@ impl JobsPlan {
     }
 }
 
-/// The knowledge that the clients have in common.
+/// The state that the job queue's clients share.
 #[derive(Debug, Default)]
 pub struct Jobs {
     history: ShareHistory,
@@ -72,7 +73,7 @@ pub struct Jobs {
 }
 
 impl Jobs {
-    /// Nothing is submitted yet.
+    /// The initial state, before any job is submitted.
     pub fn new(plan: &JobsPlan) -> Self {
         Self { history: ShareHistory::new(plan.delivery_limit), ..Self::default() }
     }
@@ -88,7 +89,7 @@ fn note(event: ShareEvent, desk: &mut Desk<'_>) {
     }
 }
 
-/// Clients give up on an error that is neither retriable nor among those that `may` come.
+/// Reports an error that is neither retriable nor listed in `may`, because clients treat it as fatal.
 fn check_code(code: i16, may: &[ErrorCode], request: &str, desk: &mut Desk<'_>) {
     let error = ErrorCode::from_code(code);
     if code != 0 && !error.is_some_and(|error| error.is_retriable() || may.contains(&error)) {

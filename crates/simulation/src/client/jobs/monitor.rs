@@ -28,7 +28,7 @@ const PAUSE_MS: u64 = 250;
 enum Task {
     Letters(i32),
     Find,
-    /// With whether all jobs were submitted before.
+    /// A lag request. The flag says whether all jobs were submitted before it was sent.
     Lag(bool),
 }
 
@@ -38,14 +38,14 @@ pub struct Monitor {
     plan: JobsPlan,
     turn: i32,
     under_way: Option<Task>,
-    /// The next offset in each partition of the letters.
+    /// The next offset in each partition of the dead letter topic.
     positions: BTreeMap<i32, i64>,
     coordinator: Option<MachineId>,
     missing: Option<String>,
 }
 
 impl Monitor {
-    /// It has read nothing yet.
+    /// A monitor that has read nothing yet.
     pub fn new(plan: JobsPlan) -> Self {
         let missing = Some("the lag after the last job".to_owned());
         let positions = BTreeMap::new();
@@ -123,7 +123,7 @@ impl Monitor {
     }
 }
 
-/// A letter lacks its copy if the leader has found the record damaged.
+/// Parses a dead letter. It has no copy of the record if the leader found the record damaged.
 fn letter_in(record: &Record) -> Result<ShareEvent, String> {
     let source = [header::<String>(record, "topic")?, header(record, "group")?];
     if source != [TOPIC, GROUP_ID] {

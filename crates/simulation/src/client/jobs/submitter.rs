@@ -1,4 +1,4 @@
-//! Sets the group up, and writes its jobs. It never repeats a batch whose outcome is unknown.
+//! Sets the group up, and writes its jobs. It never retries a batch whose outcome is unknown.
 
 use super::{GROUP_ID, JobsPlan, LETTERS_PARTITIONS, LETTERS_TOPIC, RETRY_MS, TOPIC, key_of, note};
 use crate::agenda::{MS, Micros};
@@ -31,7 +31,7 @@ use std::collections::VecDeque;
 
 const TRANSACTIONAL_ID: &str = "submitter";
 const TRANSACTION_TIMEOUT_MS: i32 = 4_000;
-/// It takes names of topics, and adds their partitions to the transaction.
+/// This version still uses topic names, and adds partitions to the transaction implicitly.
 const PRODUCE_VERSION: i16 = 12;
 /// The longest pause between two batches or transactions.
 const PAUSE_MAX: Micros = 400 * MS;
@@ -40,7 +40,7 @@ const PAUSE_MAX: Micros = 400 * MS;
 enum Step {
     CreateLetters,
     Configure,
-    /// It comes last, so a broker that knows the topic also knows the group's settings.
+    /// This is the last setup step, so a broker that knows the jobs topic also knows the group's settings.
     CreateJobs,
     Find,
     Init,
@@ -69,7 +69,7 @@ impl Batch {
 pub struct Submitter {
     plan: JobsPlan,
     pause_max: Micros,
-    /// The first one is under way, or is retried.
+    /// The remaining steps. The first one is in flight or being retried.
     steps: VecDeque<Step>,
     waits: bool,
     not_before: Micros,
@@ -81,7 +81,7 @@ pub struct Submitter {
 }
 
 impl Submitter {
-    /// It pauses `slowdown` times longer than usual.
+    /// A submitter whose pauses are multiplied by `slowdown`.
     pub fn new(plan: JobsPlan, slowdown: u64) -> Self {
         let steps =
             [Step::CreateLetters, Step::Configure, Step::CreateJobs, Step::Find, Step::Init];
@@ -114,7 +114,7 @@ impl Submitter {
         }
     }
 
-    /// Returns whether a request is under way.
+    /// Returns whether a request is in flight.
     fn send(&self, step: Step, desk: &mut Desk<'_>) -> bool {
         let (producer_id, producer_epoch) = self.producer;
         if matches!(step, Step::Init | Step::End { .. }) {
@@ -210,7 +210,7 @@ impl Submitter {
         Some(())
     }
 
-    /// Takes in the answer to a step, and returns its error code.
+    /// Handles the response to a step, and returns its error code.
     fn read(&mut self, step: Step, answer: Answer, desk: &mut Desk<'_>) -> Option<i16> {
         Some(match step {
             Step::CreateLetters | Step::CreateJobs => {
@@ -270,7 +270,8 @@ impl Submitter {
         self.written.drain(..).for_each(|record| note(ShareEvent::Stored(record), desk));
     }
 
-    /// The first step has failed. The bank judges the errors of transactions.
+    /// Handles a failure of the current step. Transaction errors are not checked here, because the bank workload checks
+    /// them.
     fn give_up(&mut self, desk: &Desk<'_>) {
         self.not_before = desk.now() + RETRY_MS * MS;
         match self.steps.front() {
@@ -338,7 +339,7 @@ impl Workload for Submitter {
         }
     }
 
-    /// It ends its transaction first.
+    /// The submitter ends its open transaction before it stops.
     fn wind_down(&mut self) {
         self.winding_down = true;
     }

@@ -1,6 +1,6 @@
-//! A member of the share group. It has one request under way, and holds the records of one fetch.
+//! A member of the share group. It has at most one request in flight, and holds the records of one fetch.
 //!
-//! It learns of a new leader only after an error or by chance, so it also fetches from deposed ones.
+//! It looks up leaders only after an error or at random, so it also fetches from deposed leaders.
 
 use super::locks::{Acks, Lock, locks_in, status_of};
 use super::membership::Membership;
@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The session epoch that closes a session.
 const CLOSING: i32 = -1;
-/// The longest ordinary work on the records of a fetch.
+/// The longest normal processing time for the records of one fetch.
 const WORK_MAX: Micros = 100 * MS;
 /// How long a stalled worker may outlast its locks: about as long as an election takes.
 const STALL_MAX: Micros = 8 * SECOND;
@@ -32,7 +32,7 @@ const STALL_MAX: Micros = 8 * SECOND;
 /// The share session with one broker.
 #[derive(Debug, Default)]
 struct Session {
-    /// Of the next request.
+    /// The session epoch of the next request.
     epoch: i32,
     partitions: BTreeSet<i32>,
 }
@@ -42,22 +42,22 @@ struct Session {
 struct Held {
     machine: MachineId,
     locks: BTreeMap<i32, Vec<Lock>>,
-    /// The locks began no earlier.
+    /// A lower bound of the time when the locks were acquired.
     locked_at: Micros,
     next: Next,
 }
 
-/// The end of a worker's pause with its records.
+/// A worker's next action after it has processed its records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Next {
     Acknowledge,
     Renew,
     Disconnect,
-    /// It leaves them to expire.
+    /// The worker lets the locks expire.
     Forget,
 }
 
-/// A ShareFetch or ShareAcknowledge that has no answer yet.
+/// A ShareFetch or ShareAcknowledge request in flight.
 #[derive(Debug)]
 struct Exchange {
     machine: MachineId,
@@ -70,7 +70,7 @@ struct Exchange {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
-    /// With the limit of records, if that is strict.
+    /// A fetch, with its record limit if the limit is strict.
     Fetch(Option<i32>),
     Acknowledge,
     Renew,
@@ -89,7 +89,7 @@ pub struct Worker {
     process: Process,
     plan: JobsPlan,
     membership: Membership,
-    /// As it last looked them up.
+    /// The partition leaders as of the worker's last lookup.
     leaders: BTreeMap<i32, MachineId>,
     sessions: BTreeMap<MachineId, Session>,
     held: Option<Held>,
@@ -185,7 +185,8 @@ impl Worker {
         self.leaders = assignment.iter().filter_map(led).collect();
     }
 
-    /// Names only the changes to the session, and the partitions with acknowledgements.
+    /// Sends an incremental ShareFetch, which lists only the changes to the session and the partitions with
+    /// acknowledgements.
     fn fetch(
         &mut self,
         machine: MachineId,
@@ -267,7 +268,8 @@ impl Worker {
         self.look_up_leaders(desk);
     }
 
-    /// Takes in the codes of a response, and of the acknowledgements in each partition. Returns whether the session goes on.
+    /// Handles a response's top-level error code and each partition's acknowledgement error code. Returns whether the
+    /// session continues.
     fn settle(
         &mut self,
         exchange: &Exchange,
@@ -307,7 +309,7 @@ impl Worker {
         self.sessions.entry(machine).or_default().epoch += 1;
         if let Some(mut held) = held.filter(|_| kind == Kind::Renew && is_confirmed) {
             held.locks.values_mut().for_each(|locks| locks.retain(|lock| lock.job.is_some()));
-            // Both halves of its work together take longer than a lock.
+            // The work before and after the renewal together takes longer than the lock duration.
             self.busy_until = sent_at + self.plan.lock * 2 / 3;
             self.held = Some(Held { locked_at: sent_at, next: Next::Acknowledge, ..held });
         }
@@ -356,7 +358,7 @@ impl Worker {
         Ok(())
     }
 
-    /// How long it keeps new records, and its next step.
+    /// Randomly chooses how long the worker holds new records, and its next action.
     fn draw_work(&self, desk: &mut Desk<'_>) -> (Micros, Next) {
         if self.winding_down {
             return (0, Next::Acknowledge);
@@ -375,7 +377,7 @@ impl Worker {
 }
 
 impl Workload for Worker {
-    /// It is also its member id.
+    /// The name is also the member id.
     fn name(&self) -> String {
         format!("worker-{}", self.process.0)
     }
@@ -435,7 +437,7 @@ impl Workload for Worker {
         desk.wake_after_ms((due_at - desk.now()).div_ceil(MS).min(RETRY_MS));
     }
 
-    /// It works on, and causes no more trouble.
+    /// The worker keeps processing jobs, but no longer stalls or disconnects.
     fn wind_down(&mut self) {
         self.winding_down = true;
     }

@@ -1,5 +1,5 @@
-//! The classic protocol: join, and sync what the leader has dealt out. Members speak it as Kafka's own
-//! consumers do, or the coordinator could not take them along when their group changes its protocol.
+//! The classic group protocol: JoinGroup, then SyncGroup with the leader's assignment. Members use the same formats as
+//! Kafka's consumers, so that the coordinator can migrate them when the group changes its protocol.
 
 use super::{Member, Phase, REBALANCE_MS, SESSION_MS, TOKEN_HEARTBEAT, TOKEN_JOIN, TOKEN_SYNC};
 use crate::agenda::MS;
@@ -27,7 +27,7 @@ const PROTOCOL: Str = Str::from_static("by turns");
 impl Member {
     pub(super) fn join(&mut self, desk: &mut Desk<'_>) {
         self.let_go_of_all(desk);
-        // If the request is not sent or not answered, the member has to ask again.
+        // If the request is not sent or gets no response, the member must join again.
         self.phase = Phase::Joins;
         self.subscribed = Self::topics(desk);
         let topics = self.subscribed.iter().map(|(name, _)| Str::from(name.as_str()));
@@ -93,7 +93,8 @@ impl Member {
             Some(ErrorCode::None) => {}
             error => return self.refused(error, desk),
         }
-        // Not known to the others yet: as in Kafka, this does not always begin its session anew.
+        // Do not report this deadline to the oracle yet: as in Kafka, SyncGroup does not always restart the session
+        // timeout.
         self.member_until = self.asked_at + u64::from(SESSION_MS.unsigned_abs()) * MS;
         let mut assignment = Reader::new(response.assignment);
         let version = assignment.i16().unwrap_or_default();
@@ -122,8 +123,8 @@ impl Member {
     pub(super) fn heard(&mut self, answer: Answer, desk: &mut Desk<'_>) {
         let Some(response) = desk.read::<HeartbeatResponse>(answer) else { return };
         match ErrorCode::from_code(response.error_code) {
-            // While it reads its log the coordinator says so to everybody, as Kafka's does: whoever was
-            // silent for too long has learnt nothing.
+            // As in Kafka, a loading coordinator accepts every heartbeat. So success proves nothing for a member whose
+            // session may have expired.
             Some(ErrorCode::None) if self.member_until <= self.asked_at => {}
             Some(ErrorCode::None) => self.is_known(false, desk),
             error => self.refused(error, desk),
@@ -131,7 +132,7 @@ impl Member {
     }
 }
 
-/// Deals all partitions of topics that stay out among members.
+/// Assigns all partitions of the stable topics to the members, round robin.
 fn assign(
     members: impl Iterator<Item = Str>,
     desk: &mut Desk<'_>,
@@ -155,7 +156,7 @@ fn assign(
     dealt.into_iter().map(assignment).collect()
 }
 
-/// What consumers tell each other begins with its version.
+/// Encodes a consumer protocol message with its version prefix.
 fn written<M: Message>(message: &M) -> Bytes {
     let mut writer = Writer::new();
     writer.i16(0);

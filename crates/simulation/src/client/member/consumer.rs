@@ -1,5 +1,5 @@
-//! The consumer protocol (KIP-848): one request in which a member tells what it wants and has, and learns
-//! what it shall have.
+//! The consumer protocol (KIP-848). In one heartbeat a member sends its subscription and owned partitions, and receives
+//! its assignment.
 
 use super::{Member, Phase, REBALANCE_MS, TOKEN_HEARTBEAT, TOKEN_LEAVE};
 use crate::client::desk::Desk;
@@ -10,15 +10,15 @@ use headwater_protocol::messages::consumer_group_heartbeat::{
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Uuid};
 
-/// Member epochs that mean something else.
+/// The special member epochs for joining and leaving.
 const JOINS: i32 = 0;
 const LEAVES: i32 = -1;
 
-/// Stands for all topics that stay.
+/// Matches all stable topics.
 const PATTERN: Str = Str::from_static("stable.*");
 
 impl Member {
-    /// Joins anew, under the name that it has given itself.
+    /// Joins or rejoins the group with a member id that the member generates itself.
     pub(super) fn enter(&mut self, desk: &mut Desk<'_>) {
         self.let_go_of_all(desk);
         if self.id.is_empty() {
@@ -32,7 +32,8 @@ impl Member {
         self.report(desk);
     }
 
-    /// Tells all after something went wrong; else what has changed, and now and then the rest.
+    /// Sends a heartbeat. It has all fields after an error and occasionally at random, and otherwise only the changed
+    /// ones.
     pub(super) fn report(&mut self, desk: &mut Desk<'_>) {
         let tells_all = self.tells_all || desk.random.per_mille(200);
         let topics = Self::topics(desk);
@@ -93,7 +94,7 @@ impl Member {
         self.assigned = assignment.topic_partitions;
         let mut keys = Vec::new();
         for topic in self.assigned.clone() {
-            // One that nobody was told of yet is read by a member, and looked at by nobody.
+            // Skip a topic that the oracle does not know yet. The member owns its partitions, but they are not checked.
             let known = desk.oracle.topics().find(|known| known.id == topic.topic_id).cloned();
             let Some(known) = known else { continue };
             keys.extend(topic.partitions.iter().filter_map(|it| self.take(&known, *it, desk)));

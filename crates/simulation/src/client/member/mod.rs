@@ -1,5 +1,5 @@
-//! Members of groups: they share partitions, go on from what was committed, fall silent, and go. Some
-//! speak the classic protocol, some the consumer protocol (KIP-848), also in one group.
+//! Group members that share partitions, resume from committed offsets, stall and leave. Some use the classic protocol
+//! and some the consumer protocol (KIP-848), even within one group.
 
 mod classic;
 mod consumer;
@@ -32,23 +32,22 @@ use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
 
-/// How long a member may be silent, in ms, as it tells the coordinator.
+/// The session timeout, in ms.
 pub const SESSION_MS: i32 = 1_500;
-/// How long the others wait for it to join again, in ms. With the above it is less than a request
-/// may take.
+/// The rebalance timeout, in ms. Together with the session timeout it stays below the request timeout.
 const REBALANCE_MS: i32 = 2_000;
 /// How long a member waits after an error, in ms.
 const RETRY_MS: u64 = 100;
-/// How many of a thousand turns make a member fall silent, or go.
+/// The probabilities, per mille, that a member stalls or leaves in one step.
 const SILENT_PER_MILLE: u64 = 25;
 const LEAVES_PER_MILLE: u64 = 15;
-/// How often in a row there may be no connection to the coordinator, before it is looked for again.
+/// How many consecutive attempts may find no connection to the coordinator before the member looks it up again.
 const MISSES_MAX: u32 = 3;
-/// The newest versions that name topics by their names.
+/// The newest API versions that identify topics by name.
 const COMMIT_BY_NAME: i16 = 9;
 const FETCH_BY_NAME: i16 = 9;
 
-/// What a member speaks.
+/// A member's group protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Protocol {
     /// JoinGroup, SyncGroup and Heartbeat.
@@ -57,19 +56,19 @@ pub enum Protocol {
     Consumer,
 }
 
-/// How a member works.
+/// The settings of a member.
 #[derive(Clone, Copy, Debug)]
 pub struct MemberPlan {
-    /// Which group it is in.
+    /// The number of the member's group.
     pub group: u32,
-    /// Its number there.
+    /// The member's number within the group.
     pub number: u32,
-    /// What it speaks.
+    /// The member's group protocol.
     pub protocol: Protocol,
-    /// Whether others of its group speak the other protocol. Then generations are counted anew when
-    /// the group was empty, as in Kafka.
+    /// Whether other members of the group use the other protocol. In that case generations restart after the group was
+    /// empty, as in Kafka.
     pub is_mixed: bool,
-    /// Mean wait between two turns, in ms; less than half a session.
+    /// The mean pause between two steps, in ms. It is less than half the session timeout.
     pub every_ms: u64,
 }
 
@@ -78,36 +77,36 @@ pub struct MemberPlan {
 pub struct Member {
     plan: MemberPlan,
     group: Str,
-    /// The id that it has in the group; empty for none.
+    /// The member id, or empty if there is none.
     id: Str,
-    /// The group's generation; in the consumer protocol its own epoch.
+    /// The group's generation, or the member epoch in the consumer protocol.
     epoch: i32,
     phase: Phase,
-    /// Where the group is coordinated, as it was told.
+    /// The coordinator that FindCoordinator last returned.
     coordinator: MachineId,
     /// How often in a row there was no connection to the coordinator.
     misses: u32,
-    /// What it reads, with the next offset and the one committed last.
+    /// The owned partitions, with their positions.
     places: BTreeMap<Key, Place>,
-    /// What was committed at least when the offsets were asked for.
+    /// Lower bounds of the committed offsets when the OffsetFetch was sent.
     floors: BTreeMap<Key, i64>,
-    /// The topics that it has named, with the partitions that they had.
+    /// The subscribed topics, with their partition counts at the time.
     subscribed: Vec<(String, i32)>,
-    /// What it was told to read, in the consumer protocol.
+    /// The last assignment received in the consumer protocol.
     assigned: Vec<TopicPartitions>,
-    /// Whether the coordinator waits to hear that it reads that and no more.
+    /// Whether the coordinator waits for the member to acknowledge its assignment.
     owes_partitions: bool,
-    /// Whether the coordinator may have missed something.
+    /// Whether the next heartbeat must have all fields, because the coordinator may have missed one.
     tells_all: bool,
-    /// Whether a request was not answered yet, and when it was sent.
+    /// Whether a request is in flight. `asked_at` is when it was sent.
     waits: bool,
     asked_at: Micros,
-    /// When it last asked and was answered that nothing is to be given up: who is late with that is
-    /// removed, however often it reports.
+    /// The send time of the last heartbeat whose response required no revocation. The coordinator removes a member that
+    /// revokes too late, however often it sends heartbeats.
     owed_nothing_at: Micros,
-    /// Until when the coordinator surely has it for a member, by its last answer that says so.
+    /// The time until which the membership is certain, according to the coordinator's last confirmation.
     member_until: Micros,
-    /// Until when it says nothing.
+    /// The member sends no requests until this time.
     silent_until: Micros,
     winding_down: bool,
 }
@@ -121,15 +120,15 @@ struct Place {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// Without a coordinator.
+    /// Looks up the coordinator.
     Looks,
-    /// Not in the group, or to join again.
+    /// Must join or rejoin the group.
     Joins,
-    /// In a generation, without knowing what to read. A leader assigns.
+    /// Has joined a generation, and waits for the leader's assignment.
     Syncs,
-    /// Asks where to go on.
+    /// Fetches the committed offsets.
     Fetches,
-    /// Reads.
+    /// Works on its assigned partitions.
     Works,
 }
 
@@ -167,7 +166,7 @@ impl Member {
         }
     }
 
-    /// Sends a request, if there is a connection for it; says whether there was.
+    /// Sends a request if there is a connection. Returns whether it was sent.
     fn ask<R: headwater_protocol::Request>(
         &mut self,
         request: &R,
@@ -196,7 +195,7 @@ impl Member {
         is_sent
     }
 
-    /// Does what comes next.
+    /// Sends the next request of the current phase.
     fn turn(&mut self, desk: &mut Desk<'_>) {
         if self.waits || desk.now() < self.silent_until {
             return;
@@ -209,7 +208,7 @@ impl Member {
         }
         match self.phase {
             Phase::Looks => self.look(desk),
-            // Whoever has not got an assignment asks again from the start: a leader must know the others.
+            // A member without an assignment starts again with a join, because a leader needs the member list.
             Phase::Joins | Phase::Syncs => match self.plan.protocol {
                 Protocol::Classic => self.join(desk),
                 Protocol::Consumer => self.enter(desk),
@@ -235,29 +234,31 @@ impl Member {
         }
     }
 
-    /// The topics that stay, as far as anybody was told.
+    /// The stable topics that the oracle knows, with their partition counts.
     fn topics(desk: &Desk<'_>) -> Vec<(String, i32)> {
         let stable = desk.oracle.topics().filter(|topic| topic.kind == TopicKind::Stable);
         stable.map(|topic| (topic.name.clone(), topic.partitions)).collect()
     }
 
-    /// The coordinator has answered that it is a member, and may have told it to give something up.
+    /// Records that the coordinator confirmed the membership. `owes` is true if the member may have to revoke
+    /// partitions.
     fn is_known(&mut self, owes: bool, desk: &mut Desk<'_>) {
         if !owes {
             self.owed_nothing_at = self.asked_at;
         }
-        // Clocks go wrong by less than that.
+        // The margin of 10 ms covers clock drift.
         let sure = |time_ms: i32| (u64::from(time_ms.unsigned_abs()) - 10) * MS;
         let until =
             (self.asked_at + sure(SESSION_MS)).min(self.owed_nothing_at + sure(REBALANCE_MS));
         self.member_until = until;
-        // A deposed coordinator answers heartbeats until it knows, as in Apache Kafka. Its successor does not hear them.
+        // As in Apache Kafka, a deposed coordinator accepts heartbeats until it learns of the change. Its successor
+        // never sees them.
         if desk.oracle.coordinates(self.coordinator, &self.group) {
             desk.oracle.claims().is_member_until(&self.group, &self.id, until);
         }
     }
 
-    /// It was told to read a partition; gives the partition's name.
+    /// Takes ownership of an assigned partition, and returns its key.
     fn take(&mut self, topic: &Topic, index: i32, desk: &mut Desk<'_>) -> Option<Key> {
         if topic.partitions <= index {
             desk.oracle.topic_seen(&topic.name, topic.id, index + 1);
@@ -343,7 +344,8 @@ impl Member {
     fn work(&mut self, desk: &mut Desk<'_>) {
         if !self.winding_down {
             if desk.random.per_mille(SILENT_PER_MILLE) {
-                // Long enough, or nearly, for the others to go on without it. Then it commits.
+                // Stall for about the session timeout, so that the group may continue without this member. It commits
+                // afterwards.
                 let session = u64::from(SESSION_MS.unsigned_abs()) * MS;
                 self.silent_until = desk.now() + desk.random.between(1, 3 * session);
                 return;
@@ -361,7 +363,7 @@ impl Member {
     fn heartbeat(&mut self, desk: &mut Desk<'_>) {
         match self.plan.protocol {
             Protocol::Consumer => self.report(desk),
-            // Topics have changed: it says so, and the leader assigns anew.
+            // The topics have changed, so rejoin to make the leader reassign.
             Protocol::Classic if self.subscribed != Self::topics(desk) => self.join(desk),
             Protocol::Classic => self.say_it_is_there(desk),
         }
@@ -380,13 +382,13 @@ impl Member {
             }
             Protocol::Consumer => self.exit(desk),
         }
-        // Without a connection it stays, and reads on.
+        // If the request was not sent, the member stays and keeps its partitions.
         if self.waits {
             self.let_go_of_all(desk);
         }
     }
 
-    /// Commits some more of what it reads. Groups do not ask whether there are such records.
+    /// Advances and commits the positions. The coordinator does not check whether the records exist.
     fn commit(&mut self, desk: &mut Desk<'_>) {
         let topics = self.places.values_mut().map(|place| {
             place.position += i64::try_from(desk.random.between(1, 10)).unwrap_or(1);
@@ -430,10 +432,10 @@ impl Member {
         }
     }
 
-    /// The coordinator has refused a request.
+    /// Handles an error from the coordinator.
     fn refused(&mut self, error: Option<ErrorCode>, desk: &mut Desk<'_>) {
         match error {
-            // Its group may have become a classic one, which knows it no more.
+            // The group may have become a classic group that no longer knows this member.
             Some(ErrorCode::UnknownMemberId | ErrorCode::GroupIdNotFound) => {
                 self.let_go_of_all(desk);
                 self.id = Str::from_static("");
@@ -447,7 +449,7 @@ impl Member {
                 self.let_go_of_all(desk);
                 self.phase = Phase::Joins;
             }
-            // Its next report is answered with the newest.
+            // The response to the next heartbeat has the current epoch.
             Some(ErrorCode::StaleMemberEpoch) => self.tells_all = true,
             Some(ErrorCode::CoordinatorLoadInProgress | ErrorCode::CoordinatorNotAvailable) => {}
             Some(ErrorCode::NotCoordinator) => self.phase = Phase::Looks,
@@ -482,7 +484,7 @@ impl Workload for Member {
             TOKEN_FETCH => self.fetched(answer, desk),
             TOKEN_COMMIT => self.committed(answer, desk),
             TOKEN_LEAVE => {
-                // Whatever came of it: it is not a member any more, or never was.
+                // Regardless of the result, the client is not a member now.
                 match self.plan.protocol {
                     Protocol::Classic => drop(desk.read::<LeaveGroupResponse>(answer)),
                     Protocol::Consumer => {
@@ -502,7 +504,7 @@ impl Workload for Member {
     }
 
     fn failed(&mut self, token: u64, desk: &mut Desk<'_>) {
-        // It may have been carried out. What was committed is seen when it is asked for again.
+        // The request may have taken effect. Fetch the offsets again to learn which were committed.
         self.waits = false;
         self.tells_all = true;
         if token == TOKEN_LEAVE {
@@ -523,7 +525,7 @@ impl Workload for Member {
         self.winding_down = true;
     }
 
-    /// Its connection is made anew for ever: who reports no more is taken out.
+    /// A member never finishes and keeps reconnecting, because the coordinator would remove it without heartbeats.
     fn is_done(&self) -> bool {
         false
     }

@@ -1,4 +1,4 @@
-//! A broker joins its cluster, and reports log folders that are lost or have failed. The steps are those of the
+//! A broker joins its cluster, and reports log directories that are lost or have failed. The steps are those of the
 //! broker's shell.
 
 use super::{Hands, Member, Stage};
@@ -9,21 +9,21 @@ use headwater_metadata::command::{Command, CommandReply};
 use headwater_node::{Node, start};
 use headwater_types::{EndOffset, ErrorCode};
 
-/// How far a broker has come with joining its cluster.
+/// A broker's progress in joining its cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Joining {
     Begins,
-    /// It has asked how far the metadata is committed.
+    /// The broker has requested the high watermark of the metadata log.
     Learns,
-    /// It waits until it has applied the metadata up to there.
+    /// The broker waits until it has applied the metadata up to this offset.
     Learned(EndOffset),
     Registers,
     Registered,
-    /// It has told the controller which of its folders are empty.
+    /// The broker has reported its empty log directories to the controller.
     LosesFolders,
     FoldersLost,
     Serves,
-    /// It serves, and has told the controller which of its folders still work.
+    /// The broker serves clients, and has reported to the controller which log directories still work.
     GivesUpFolders,
 }
 
@@ -120,7 +120,7 @@ impl Member {
     }
 }
 
-/// Whether the quorum may answer otherwise a little later.
+/// Whether a retry may succeed a little later.
 fn is_temporary(code: ErrorCode) -> bool {
     matches!(
         code,

@@ -4,12 +4,12 @@ use super::{Member, Stage};
 use headwater_node::quorum::{QuorumSource, QuorumStatus};
 use std::sync::atomic::{AtomicBool, Ordering};
 
-/// All that a simulated node knows of its quorum.
+/// The only quorum state that a simulated node sees: whether it has fallen behind.
 #[derive(Debug, Default)]
 pub(crate) struct LeftBehind(AtomicBool);
 
 impl LeftBehind {
-    /// Takes the state of the machine's controller.
+    /// Updates the flag from the state of the machine's controller.
     pub fn follow(&self, member: &Member) {
         let is_behind = matches!(&member.stage, Stage::Votes(driver)
             if (driver.stalled().is_some() || member.probe.health.hangs())

@@ -5,11 +5,11 @@ use headwater_controller::{DiskHealth, DiskWatch};
 use headwater_node::Node;
 use std::time::Duration;
 
-/// The probe of a node's disk, and the verdict on it.
+/// The health probe of a node's disk, and its result.
 pub(crate) struct Probe {
-    /// Whether the probe is open. Otherwise it ends between two looks.
+    /// Whether the probe is stuck. Otherwise it completes between two checks.
     pub hangs: bool,
-    /// The last verdict.
+    /// The result of the last check.
     pub health: DiskHealth,
     watch: DiskWatch,
     looked_at: Micros,
@@ -22,7 +22,7 @@ impl Probe {
         Self { hangs: false, health: DiskHealth::default(), watch, looked_at: 0 }
     }
 
-    /// Looks at the disk if that is due, and returns the last verdict.
+    /// Checks the disk if that is due, and returns the latest result.
     pub fn look(&mut self, now: Micros) -> DiskHealth {
         if Duration::from_micros(now - self.looked_at) >= DiskWatch::LOOK_EVERY {
             self.looked_at = now;

@@ -1,4 +1,4 @@
-//! A process's dealings with other machines: its controller's quorum, and brokers that it follows.
+//! A process's communication with other machines: its controller's quorum, and the brokers that it follows.
 
 use super::{Controller, Line, Process, Step};
 use crate::agenda::{MS, Micros};
@@ -74,14 +74,14 @@ impl Process {
         }
     }
 
-    /// The leaders' wishes for in-sync sets do not reach the active controller before then.
+    /// Delays this broker's AlterPartition commands until `until`.
     pub fn hold_wishes(&mut self, until: Micros) {
         if let Controller::Member(member) = &mut self.controller {
             member.hold_wishes(until);
         }
     }
 
-    /// Has the controller of a quorum do something, and hands on what follows.
+    /// Calls `act` on the controller if it has peers, and delivers the resulting effects and responses.
     pub(super) fn with_member(
         &mut self,
         clock: &Clock,
@@ -95,14 +95,14 @@ impl Process {
         act(member, &mut Hands { node, now, told, random, out, step });
         self.left_behind.follow(member);
         let answers = member.take_answers();
-        // The effects of a new image come before the answers that speak of it.
+        // Deliver a new image's effects before the responses that depend on it.
         self.deliver(clock, now, step);
         for (ticket, outcome) in answers {
             self.mail(ticket, Wake::Command(outcome), step);
         }
     }
 
-    /// The process is to stop; true where others have to take over before.
+    /// Starts a controlled shutdown. Returns false for a single node, which needs none.
     pub fn hand_over(&mut self, clock: &Clock, now: Micros, step: &mut Step) -> bool {
         if matches!(self.controller, Controller::Alone(_)) {
             return false;
@@ -112,7 +112,7 @@ impl Process {
         true
     }
 
-    /// A connection that was asked for is under way.
+    /// Records the pipe of a connection attempt that has started.
     pub fn connecting(&mut self, line: Line, pipe: PipeId, now: Micros) {
         match (line, &mut self.controller) {
             (Line::Broker(lane), _) => self.peers.connecting(lane, pipe),
@@ -123,12 +123,13 @@ impl Process {
         }
     }
 
-    /// Whether the broker has no other way for its requests than this connection. A fetch repeats a lost report.
+    /// Whether the broker's requests depend on this connection. They do not depend on the `Reports` connection, because
+    /// a fetch repeats a lost report.
     pub(crate) fn waits_on(&self, pipe: PipeId) -> bool {
         self.peers.lane_of(pipe).is_some_and(|(_, purpose)| purpose != PeerConnection::Reports)
     }
 
-    /// A connection to another machine is there.
+    /// Handles an established connection to another machine.
     pub fn connected(
         &mut self,
         pipe: PipeId,
@@ -149,7 +150,7 @@ impl Process {
         self.end_step(clock, now, step);
     }
 
-    /// Goes on with what is asked of another broker.
+    /// Advances the request on a connection to another broker, and passes any response to the node.
     pub(super) fn exchange(&mut self, lane: Lane, clock: &Clock, now: Micros, step: &mut Step) {
         let now_ms = clock.now(now).monotonic_ms;
         loop {

@@ -1,4 +1,4 @@
-//! What the library promises its programs, asked of every call that it makes and every answer.
+//! Checks the consumer library's guarantees on every request and response.
 
 use super::{Committing, ConsumerProgram, Doing, PATIENCE, place_of};
 use crate::client::cores::{Program, Scene};
@@ -11,7 +11,7 @@ use headwater_types::Offset;
 use std::collections::BTreeSet;
 
 impl ConsumerProgram {
-    /// Nothing may be committed that is still worked on, by this program or by nobody.
+    /// Checks that a commit passes no record that this program is still processing, or that no member has processed.
     pub(super) fn check_commit(&mut self, commit: &CommitOffsets, scene: &mut Scene<'_>) {
         self.committing.clear();
         for (partition, committed) in &commit.offsets {
@@ -34,7 +34,7 @@ impl ConsumerProgram {
         }
     }
 
-    /// What the group says of its offsets: what it has taken it keeps, and nobody takes it back.
+    /// Checks the coordinator's responses: a committed offset is never lost, and never moves back.
     pub(super) fn check_outcome(&mut self, outcome: &Outcome, scene: &mut Scene<'_>) {
         let Some(group) = self.group().map(str::to_owned) else { return };
         match outcome {
@@ -69,7 +69,7 @@ impl ConsumerProgram {
         }
     }
 
-    /// What a broker tells of partitions beside their records.
+    /// Reports the high watermarks and log start offsets of a fetch response to the oracle.
     pub(super) fn look_at(&self, response: &FetchResponse, scene: &mut Scene<'_>) {
         for topic in &response.responses {
             for partition in &topic.partitions {
@@ -87,7 +87,7 @@ impl ConsumerProgram {
         }
     }
 
-    /// Whoever reads by assignment gets what is there.
+    /// Checks that a waiting consumer with manual assignment receives the available records.
     pub(super) fn must_not_starve(&self, scene: &mut Scene<'_>) {
         let Doing::Polls { since, .. } = self.doing else { return };
         let waited = scene.now - since;
