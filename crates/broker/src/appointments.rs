@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_earlier_appointment_does_not_take_the_place_of_a_later_one() {
+    fn an_earlier_timer_does_not_replace_a_later_one() {
         let appointments = Appointments::default();
         appointments.make(Due::Groups(1), 30);
         appointments.make(Due::Groups(1), 20);

@@ -551,7 +551,7 @@ mod tests {
     use headwater_protocol::frame::FrameLen;
 
     #[test]
-    fn other_protocols_are_known_by_their_first_bytes() {
+    fn other_protocols_are_recognised_by_their_first_bytes() {
         let complaint = |prefix: [u8; 4]| {
             let error = FrameLen::parse(prefix, 1 << 20).expect_err("too large");
             End::from(ReceiveError::from(error)).complaint().map(|complaint| complaint.reason)

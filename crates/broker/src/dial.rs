@@ -237,7 +237,7 @@ pub(crate) mod tests {
     }
 
     #[tokio::test]
-    async fn only_the_expected_broker_among_the_addresses_of_a_name_is_used() {
+    async fn dial_skips_addresses_that_lead_to_the_wrong_broker() {
         let brokers = [("theirs", "1"), ("ours", "3"), ("ours", "1"), ("ours", "1")].map(
             |(cluster, node)| TestBroker::start_with([("cluster.id", cluster), ("node.id", node)]),
         );

@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn giants_starve_only_giants() {
+    fn huge_frames_starve_only_other_huge_frames() {
         let budget = FrameBudget::new();
         let held: Vec<_> =
             (0..GIANTS_MAX).map(|_| room_now(&budget, 100 << 20).expect("a place")).collect();

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_wait_for_a_broker_lasts_until_it_has_the_decision() {
+    async fn the_hand_over_waits_until_a_broker_has_applied_the_decision() {
         let broker = TestBroker::start();
         let end = || broker.image().unwrap().position().end;
         let (target, next) =

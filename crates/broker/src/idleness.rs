@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_share_is_of_the_time_since_the_last_look() {
+    fn the_idle_ratio_covers_the_time_since_the_last_sample() {
         let seconds = Duration::from_secs;
         let first = Look::default().next(seconds(10), seconds(5), 2);
         assert!((first.idle_share - 0.75).abs() < 1e-9, "{first:?}");

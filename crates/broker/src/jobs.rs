@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn threads_come_when_others_are_busy() {
+    fn the_pool_grows_when_all_threads_are_busy() {
         let options = JobOptions { threads: 3, name: "test-job", queued_max: usize::MAX };
         let jobs = Jobs::start(options).expect("a thread");
         let (told, heard) = channel();
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_too_much_for_the_queue_runs_where_it_comes_from() {
+    fn a_job_runs_on_the_callers_thread_when_the_queue_is_full() {
         let jobs = jobs(1);
         let (go, wait) = channel::<()>();
         let (started, has_started) = channel();
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn a_job_that_panics_is_told_and_the_next_one_runs() {
+    fn a_job_that_panics_still_completes_and_the_next_one_runs() {
         let jobs = jobs(8);
         let (told, heard) = channel();
         let tasks: [Task; 2] = [Box::new(|_| panic!("on purpose")), Box::new(|_| {})];

@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn a_step_is_an_eighth_of_a_power_of_two_at_most() {
+    fn a_bucket_is_at_most_an_eighth_of_a_power_of_two_wide() {
         for time in (0..100_000).chain((5..32).map(|power| (1 << power) - 1)) {
             let middle = middle_us(step_of(time));
             assert!(
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn what_workers_have_counted_is_told_together() {
+    fn a_summary_combines_the_counts_of_all_workers() {
         let workers = [Latencies::default(), Latencies::default()];
         for took_ms in 1..=1_000 {
             let (request, now_us) = fetch(took_ms * 1_000, 1_000_000);
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn percentiles_are_those_of_late() {
+    fn percentiles_cover_only_recent_requests() {
         let worker = [Latencies::default()];
         let count = |(request, now_us)| worker[0].count(request, now_us);
         let total = |now_us| summary(&worker, now_us).measured[0].clone();

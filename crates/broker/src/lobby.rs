@@ -87,7 +87,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     #[tokio::test]
-    async fn brokers_pass_a_full_listener_with_tls() {
+    async fn brokers_can_connect_to_a_full_tls_listener() {
         let security = TestSecurity::new().tls().user("alice", "secret");
         let mut cluster =
             TestCluster::start_with(1, security.settings().chain([("max.connections", "1")]));
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn brokers_pass_the_clients_that_wait_at_a_single_listener() {
+    async fn brokers_overtake_waiting_clients_on_a_shared_listener() {
         const API_VERSIONS: [u8; 14] = [0, 0, 0, 10, 0, 18, 0, 0, 0, 0, 0, 7, 0, 0];
         let mut cluster = TestCluster::start_with(1, [("max.connections", "1")]);
         let mut clients = VecDeque::new();

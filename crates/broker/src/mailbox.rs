@@ -81,7 +81,7 @@ mod tests {
     use tokio::task::LocalSet;
 
     #[test]
-    fn mail_without_end_leaves_others_their_turn() {
+    fn a_constant_stream_of_messages_does_not_starve_other_tasks() {
         let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
         let turns = Rc::new(Cell::new(0));
         let counted = Rc::clone(&turns);

@@ -461,7 +461,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_line_can_be_found() {
+    fn every_help_text_is_found_by_its_metric_name() {
         for (name, text) in HELP {
             assert_eq!(help(name), Some(*text), "{name} is not in its place");
         }

@@ -46,7 +46,7 @@ mod tests {
     use std::net::Ipv4Addr;
 
     #[tokio::test]
-    async fn a_name_stands_for_its_addresses() {
+    async fn an_override_for_a_host_name_applies_to_its_addresses() {
         let localhost = IpAddr::V4(Ipv4Addr::LOCALHOST);
         let setting = |pairs: &[(&str, usize)]| -> BTreeMap<String, usize> {
             pairs.iter().map(|(host, count)| ((*host).to_owned(), *count)).collect()

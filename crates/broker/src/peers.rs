@@ -352,7 +352,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_follower_refuses_an_answer_beyond_its_bound() {
+    async fn a_follower_rejects_a_response_above_its_size_limit() {
         let records = Some(Records::in_memory(vec![7; 10_000].into()));
         let partitions = vec![PartitionData { records, ..PartitionData::default() }];
         let responses = vec![FetchableTopicResponse { partitions, ..Default::default() }];
@@ -399,7 +399,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_request_that_comes_behind_a_newer_one_does_not_take_its_place() {
+    async fn a_request_that_arrives_after_a_newer_one_is_dropped() {
         let (asks, mut receiver) = mpsc::unbounded_channel();
         for number in [1, 3, 2, 3, 4] {
             let ask = Ask {

@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_bounded_and_given_back() {
+    fn connection_slots_are_limited_and_released() {
         let places = Places::default();
         let one = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 1));
         let other = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 2));
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_may_have_a_bound_of_its_own() {
+    fn an_override_sets_the_connection_limit_of_one_address() {
         let places = Places::default();
         let one = IpAddr::V4(Ipv4Addr::new(127, 0, 0, 1));
         let settings = NetworkSettings {
@@ -158,7 +158,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_spreads_the_accepts() {
+    fn a_rate_limit_spaces_out_accepts() {
         let places = Places::default();
         assert_eq!(places.wait_to_accept(1), Duration::ZERO, "the first comes at once");
         assert!(places.wait_to_accept(1) > Duration::from_millis(500));

@@ -40,7 +40,7 @@ mod tests {
 
     #[cfg(target_os = "linux")]
     #[test]
-    fn linux_gives_every_figure() {
+    fn linux_provides_every_process_metric() {
         let figures = figures();
         assert_eq!(figures.len(), 5, "{figures:?}");
         assert!(figures.iter().all(|(_, value)| *value > 0.0), "{figures:?}");

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_length_of_a_frame_is_told_with_its_api() {
+    fn a_frames_length_is_reported_only_once_its_api_key_has_arrived() {
         let bytes = framed(&[0, 18, 0, 0, 0]);
         for came in 1..bytes.len() {
             let mut receiver = Receiver::default();

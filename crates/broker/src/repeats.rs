@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn repeats_are_counted_and_told_together() {
+    fn repeats_are_counted_and_logged_together() {
         let repeats = Repeats::default();
         assert!(repeats.is_news("a", 0));
         assert!(!repeats.is_news("a", 1));
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_than_a_few_things_are_known() {
+    fn the_number_of_tracked_event_kinds_is_bounded() {
         let repeats = Repeats::default();
         for index in 0..KNOWN_MAX {
             assert!(repeats.is_news(&index.to_string(), 0));

@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_cost_time_and_one_second_is_saved() {
+    fn charged_bytes_cause_a_wait_and_the_burst_is_one_second() {
         let mut throttle = Throttle::new(Some(1_000), 0);
         assert_eq!((throttle.wait_ms(0), throttle.bytes_max()), (0, 100));
         throttle.charge(2_500, 0);

@@ -81,7 +81,7 @@ mod tests {
     use crate::ServerConfig;
 
     #[test]
-    fn a_volume_is_found_at_the_log_folder_or_just_above_it() {
+    fn a_volume_is_found_at_the_log_directory_or_just_above_it() {
         let at =
             |point| mounted(&format!("36 35 98:0 /v {point} rw - ext4 /dev/a rw\n"), |_| false);
         assert_eq!(at("/bitnami/kafka"), ["/bitnami/kafka/data"]);

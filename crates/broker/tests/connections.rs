@@ -67,7 +67,7 @@ fn is_closed(mut stream: &TcpStream) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_malformed_frame_costs_its_connection_alone() {
+async fn a_malformed_frame_closes_only_its_own_connection() {
     let broker = broker().await;
     let other = connect(&broker);
     assert!(is_served(&other));
@@ -99,7 +99,7 @@ async fn a_malformed_frame_costs_its_connection_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_came_before_a_malformed_frame_is_answered() {
+async fn requests_before_a_malformed_frame_are_answered() {
     let broker = broker().await;
     let mut stream = connect(&broker);
     let both = [&good_frame()[..], &[0x80, 0, 0, 1]].concat();
@@ -134,7 +134,7 @@ fn delete(topics: &[&str]) -> Vec<u8> {
 
 /// The broker has room for four requests of this size at a time.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_large_request_takes_no_room_before_its_turn() {
+async fn a_large_request_reserves_no_memory_before_its_turn() {
     const WAITING: usize = 4;
     let broker = broker().await;
     let mut admin = connect(&broker);
@@ -186,7 +186,7 @@ fn raise_open_files_limit() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_thousand_idle_connections_are_in_nobodys_way() {
+async fn a_thousand_idle_connections_do_not_block_an_active_one() {
     raise_open_files_limit();
     let broker = broker().await;
     let idle: Vec<_> = (0..1_000).map(|_| connect(&broker)).collect();
@@ -202,7 +202,7 @@ async fn a_thousand_idle_connections_are_in_nobodys_way() {
 }
 
 #[test]
-fn a_connection_beyond_the_limit_waits_for_a_place() {
+fn a_connection_beyond_the_limit_waits_for_a_free_slot() {
     waits_for_a_place("max.connections");
     waits_for_a_place("listener.name.plaintext.max.connections");
 }

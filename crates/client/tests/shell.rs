@@ -135,7 +135,7 @@ async fn requests_of_many_callers_share_one_connection_in_order() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_caller_that_goes_leaves_the_others_their_answers() {
+async fn dropping_one_caller_does_not_affect_other_responses() {
     let brokers = Memory::default().with("one:1", broker(DESCRIBE, |asked| described(asked, "c")));
     let connection = open(&brokers, ConnectionConfig::default()).await.unwrap();
     let request = DescribeClusterRequest::default();
@@ -147,7 +147,7 @@ async fn a_caller_that_goes_leaves_the_others_their_answers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_answer_outlives_the_handle_of_its_connection() {
+async fn a_pending_response_outlives_its_connection_handle() {
     let brokers = Memory::default().with("one:1", broker(DESCRIBE, |asked| described(asked, "c")));
     let connection = open(&brokers, ConnectionConfig::default()).await.unwrap();
     let pending = connection.send(&DescribeClusterRequest::default(), 0, SECOND).await.unwrap();
@@ -156,7 +156,7 @@ async fn an_answer_outlives_the_handle_of_its_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_silent_broker_is_given_up_and_everybody_told() {
+async fn a_timeout_on_a_silent_broker_fails_all_pending_requests() {
     let brokers = Memory::default().with("one:1", broker(DESCRIBE, |_| Reply::Silence));
     let connection = open(&brokers, ConnectionConfig::default()).await.unwrap();
     let request = DescribeClusterRequest::default();
@@ -189,7 +189,7 @@ async fn a_broker_that_never_negotiates_is_a_failure_to_connect() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_does_not_know_our_first_question_is_asked_again() {
+async fn an_unsupported_api_versions_request_is_retried_at_a_lower_version() {
     // Kafka before 3.9 supports ApiVersions up to version 3, and reports that in a version 0 response.
     let old = handler(|asked| match asked.api {
         ApiKey::ApiVersions if asked.version > 3 => {
@@ -208,7 +208,7 @@ async fn a_broker_that_does_not_know_our_first_question_is_asked_again() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_is_no_kafka_broker_is_fatal_and_says_so() {
+async fn a_non_kafka_server_gives_a_fatal_error_with_advice() {
     let http = b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec();
     let brokers = Memory::default().with("one:1", handler(move |_| Reply::Raw(http.clone())));
     let error = open(&brokers, ConnectionConfig::default()).await.unwrap_err();
@@ -230,7 +230,7 @@ async fn an_oversized_answer_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn changes_go_to_the_controller_and_survive_a_cut_connection() {
+async fn create_topics_goes_to_the_controller_and_survives_a_broken_connection() {
     let apis = &[ApiKey::Metadata, ApiKey::CreateTopics];
     let brokers = Memory::default()
         .with("one:1", broker(apis, |_| panic!("broker 1 is not the controller")))
@@ -254,7 +254,7 @@ async fn changes_go_to_the_controller_and_survive_a_cut_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn partitions_are_asked_of_their_leaders() {
+async fn list_offsets_goes_to_each_partition_leader() {
     let apis = &[ApiKey::Metadata, ApiKey::ListOffsets];
     let leader = |id: i64| {
         broker(apis, move |asked| {
@@ -306,7 +306,7 @@ async fn partitions_are_asked_of_their_leaders() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn nobody_listens() {
+async fn unreachable_bootstrap_servers_are_named_in_the_error() {
     let brokers = Memory::default();
     let config = ClientConfig { bootstrap_attempts_max: 1, ..config(&["one:1", "two:2"]) };
     let admin = AdminClient::on(Client::with_transport(config, Box::new(brokers.clone())));
@@ -362,7 +362,7 @@ async fn a_slow_network_is_given_more_time() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bootstrap_server_that_is_none_is_passed_over() {
+async fn a_bootstrap_server_that_is_not_kafka_is_skipped() {
     let http = b"HTTP/1.1 400 Bad Request\r\n\r\n".to_vec();
     let brokers = Memory::default()
         .with("one:1", handler(move |_| Reply::Raw(http.clone())))
@@ -375,7 +375,7 @@ async fn a_bootstrap_server_that_is_none_is_passed_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bootstrap_server_that_hangs_up_is_passed_over() {
+async fn a_bootstrap_server_that_closes_the_connection_is_skipped() {
     // A proxy in front of a dead broker behaves like this.
     let brokers = Memory::default()
         .with("one:1", handler(|_| Reply::Close))
@@ -386,7 +386,7 @@ async fn a_bootstrap_server_that_hangs_up_is_passed_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_frozen_broker_is_passed_over_after_the_request_timeout() {
+async fn a_frozen_broker_is_skipped_after_the_request_timeout() {
     let brokers = Memory::default()
         .with("one:1", handler(|_| Reply::Silence))
         .with("two:2", broker(&[ApiKey::Metadata], metadata));
@@ -399,7 +399,7 @@ async fn a_frozen_broker_is_passed_over_after_the_request_timeout() {
 
 /// A broker that is partitioned from the controllers keeps reporting itself as the leader until the network heals.
 #[tokio::test(start_paused = true)]
-async fn a_client_that_hears_no_news_asks_another_broker_if_that_one_answers() {
+async fn unchanged_metadata_makes_the_client_try_another_broker_if_it_responds() {
     // The other broker is healthy, or freezes after the handshake, or before it.
     for (shakes_hands, answers) in [(true, true), (true, false), (false, false)] {
         let asked = Arc::new(AtomicUsize::new(0));
@@ -426,7 +426,7 @@ async fn a_client_that_hears_no_news_asks_another_broker_if_that_one_answers() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_bootstrap_server_that_is_down_is_passed_over() {
+async fn a_bootstrap_server_that_is_down_is_skipped() {
     let brokers = Memory::default().with("two:2", broker(DESCRIBE, |asked| described(asked, "c")));
     let admin = AdminClient::on(client(&brokers, &["one:1", "two:2"]));
     let cluster = admin.describe_cluster(DescribeCluster::default()).await.unwrap();
@@ -434,7 +434,7 @@ async fn a_bootstrap_server_that_is_down_is_passed_over() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_older_broker_is_asked_another_way() {
+async fn admin_calls_fall_back_to_metadata_on_an_older_broker() {
     let older = || broker(&[ApiKey::Metadata], |_| panic!("was not offered"));
     let brokers = Memory::default().with("one:1", older()).with("two:2", older());
     let admin = AdminClient::on(client(&brokers, &["one:1"]));
@@ -452,7 +452,7 @@ async fn an_older_broker_is_asked_another_way() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_throttled_client_is_quiet_on_that_connection() {
+async fn a_throttled_client_pauses_requests_on_that_connection() {
     let apis = &[ApiKey::Metadata, ApiKey::CreateTopics];
     let brokers = Memory::default().with("one:1", broker(apis, created)).with(
         "two:2",
@@ -478,7 +478,7 @@ async fn a_throttled_client_is_quiet_on_that_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broken_connection_is_opened_anew_for_the_next_call() {
+async fn a_broken_connection_is_reopened_for_the_next_call() {
     let brokers =
         Memory::default().with(
             "one:1",
@@ -496,7 +496,7 @@ async fn a_broken_connection_is_opened_anew_for_the_next_call() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn callers_who_need_a_broker_at_once_open_one_connection() {
+async fn concurrent_callers_open_only_one_connection() {
     let brokers = Memory::default().with("one:1", broker(DESCRIBE, |asked| described(asked, "c")));
     let client = client(&brokers, &["one:1"]);
     let mut tasks = tokio::task::JoinSet::new();
@@ -509,7 +509,7 @@ async fn callers_who_need_a_broker_at_once_open_one_connection() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_refresh_keeps_what_it_did_not_ask_about() {
+async fn a_refresh_keeps_the_metadata_of_other_topics() {
     let brokers = Memory::default().with("one:1", broker(DESCRIBE, |_| Reply::Close));
     let client = client(&brokers, &["one:1"]);
     for topic in ["a", "b"] {
@@ -558,7 +558,7 @@ impl Transport for Cut {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_connection_cut_at_any_byte_is_made_good() {
+async fn a_call_recovers_from_a_disconnect_at_any_byte() {
     for outgoing in [false, true] {
         for after in 0..400 {
             let describe = broker(DESCRIBE, |asked| described(asked, "c"));
@@ -629,7 +629,7 @@ async fn an_admin_call_may_be_dropped_at_every_poll() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn callers_that_wait_for_room_are_told_of_the_end() {
+async fn callers_waiting_for_a_slot_fail_when_the_connection_closes() {
     let brokers = Memory::default().with("one:1", broker(DESCRIBE, |_| Reply::Silence));
     let config = ConnectionConfig { in_flight_max: 1, ..Default::default() };
     let connection = open(&brokers, config).await.unwrap();
@@ -644,7 +644,7 @@ async fn callers_that_wait_for_room_are_told_of_the_end() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_address_that_only_the_brokers_know_is_explained() {
+async fn an_unreachable_advertised_address_is_explained() {
     let apis = &[ApiKey::Metadata, ApiKey::CreateTopics];
     let brokers = Memory::default().with("one:1", broker(apis, created));
     let config = ClientConfig { attempts_max: 2, ..config(&["one:1"]) };
@@ -656,7 +656,7 @@ async fn an_address_that_only_the_brokers_know_is_explained() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_is_out_of_reach_is_known_until_it_is_back() {
+async fn a_broker_is_listed_as_unreachable_until_it_is_back() {
     let any = || broker(&[ApiKey::Metadata], created);
     let brokers = Memory::default().with("one:1", any());
     let client = client(&brokers, &["one:1"]);

@@ -53,7 +53,7 @@ async fn every_address_of_a_name_is_tried() {
 }
 
 #[test]
-fn a_program_without_a_runtime_can_administer() {
+fn the_blocking_admin_client_works_without_a_runtime() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let port = runtime.block_on(listen(1_000));
     let bootstrap = vec![Address { host: "127.0.0.1".to_owned(), port }];

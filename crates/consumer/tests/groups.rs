@@ -237,13 +237,13 @@ async fn acks_hold_up_commits(bootstrap: &str, protocol: GroupProtocol, topic: &
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "needs Apache Kafka"]
-async fn with_apache_kafka() {
+async fn both_group_protocols_work_with_apache_kafka() {
     let kafka = Kafka::start(1);
     groups_of_both_protocols(kafka.bootstrap()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn with_our_broker() {
+async fn both_group_protocols_work_with_our_broker() {
     let broker = broker().await;
     groups_of_both_protocols(&broker.bootstrap()).await;
     broker.shutdown().await.unwrap();

@@ -39,7 +39,7 @@ impl ConsumerInterceptor for Even {
 }
 
 #[tokio::test]
-async fn interceptors_and_figures_show_what_a_consumer_does() {
+async fn interceptors_and_metrics_show_what_a_consumer_does() {
     let broker = broker().await;
     let client = client(&broker.bootstrap());
     create(&client, "t", 1).await;
@@ -73,7 +73,7 @@ impl RebalanceListener for Silent {}
 
 /// A compile-time check that all futures and streams of a consumer are `Send`, even if its listener is not `Sync`.
 #[tokio::test]
-async fn everything_that_is_awaited_may_be_spawned() {
+async fn all_consumer_futures_are_send() {
     fn may_be_spawned<T: Send>(_: T) {}
     fn may_be_shared<T: Send + Sync>(_: &T) {}
     let at = || TopicPartition::new("t", 0);
@@ -148,7 +148,7 @@ async fn work_on_a_record_belongs_to_the_trace_of_its_producer() {
 }
 
 #[tokio::test]
-async fn a_member_that_is_refused_learns_by_whom() {
+async fn a_rejected_join_names_the_request_and_the_broker() {
     let broker = broker().await;
     let client = client(&broker.bootstrap());
     create(&client, "t", 1).await;
@@ -256,7 +256,7 @@ fn callbacks_of_a_program_without_a_runtime_may_block() {
 }
 
 #[tokio::test]
-async fn a_consumer_without_a_runtime_may_be_dropped_in_one() {
+async fn a_blocking_consumer_may_be_dropped_inside_a_runtime() {
     let config = ConsumerConfig::new("localhost:1").unwrap();
     drop(BlockingConsumer::new(config).unwrap());
 }

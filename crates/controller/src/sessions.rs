@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn the_session_of_the_last_leader_began_when_it_fell_silent() {
+    fn the_last_leaders_session_timeout_counts_from_when_it_fell_silent() {
         let image = image(7, &[(1, 1, false), (2, 2, false)]);
         let elected_after = |election_ticks| {
             let mut sessions = Sessions::new(30);
@@ -320,7 +320,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_port_and_silence_mean_death() {
+    fn a_silent_broker_whose_port_refuses_connections_is_fenced() {
         let (mut sessions, image) =
             (Sessions::new(TIMEOUT), image(7, &[(1, 1, false), (2, 2, false)]));
         sessions.heard(BrokerId(1));
@@ -336,7 +336,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_from_before_a_restart_is_forgotten() {
+    fn a_refused_connection_from_before_a_restart_is_forgotten() {
         let (mut sessions, image) = (Sessions::new(TIMEOUT), image(7, &[(1, 1, false)]));
         sessions.refused(BrokerId(1));
         // The broker has restarted, and talks only to the active controller, which is another node.
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_active_controller_calls_the_roll() {
+    fn a_new_active_controller_waits_to_hear_from_all_brokers() {
         let (mut sessions, image) =
             (Sessions::new(TIMEOUT), image(7, &[(1, 1, false), (2, 2, false), (3, 3, true)]));
         sessions.heard(BrokerId(2));
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fenced_broker_returns_when_it_has_applied_what_it_missed() {
+    fn a_fenced_broker_is_unfenced_once_it_has_caught_up() {
         let mut sessions = Sessions::new(TIMEOUT);
         let fenced = image(20, &[(1, 5, true)]);
         let waits = Ok(Verdict::Stays(SessionState::Fenced));

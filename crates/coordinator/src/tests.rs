@@ -117,7 +117,7 @@ impl Shard<Numbers> {
 }
 
 #[test]
-fn answers_wait_for_what_they_rest_on_and_for_nothing_later() {
+fn a_response_waits_only_for_the_commit_of_earlier_records() {
     let mut shard = empty();
     assert_eq!(shard.ask(1, (7, 0)), (0, vec![(ticket(1), Ok(0))]), "nothing was written yet");
     assert_eq!(shard.ask(2, (7, 5)), (1, vec![]));
@@ -134,7 +134,7 @@ fn answers_wait_for_what_they_rest_on_and_for_nothing_later() {
 }
 
 #[test]
-fn an_answer_that_waits_too_long_for_its_commit_is_given_up() {
+fn a_response_times_out_if_its_commit_takes_too_long() {
     let mut shard = empty();
     let at = |monotonic_ms| Now { monotonic_ms, ..Now::default() };
     for (place, ms) in [(1, 10), (2, 500)] {
@@ -159,7 +159,7 @@ fn an_append_that_is_committed_at_once_is_answered_at_once() {
 }
 
 #[test]
-fn a_failed_append_takes_the_step_back_and_nothing_else() {
+fn a_failed_append_rolls_back_only_its_own_step() {
     let mut shard = empty();
     shard.ask(1, (7, 5));
     shard.appended(EndOffset(1));
@@ -176,7 +176,7 @@ fn a_failed_append_takes_the_step_back_and_nothing_else() {
 }
 
 #[test]
-fn clients_are_told_of_the_coordinator_and_not_of_its_log() {
+fn append_errors_are_mapped_to_coordinator_errors() {
     use ErrorCode as Code;
     for (of_the_log, told) in [
         (Code::UnknownTopicOrPartition, Code::CoordinatorNotAvailable),
@@ -193,7 +193,7 @@ fn clients_are_told_of_the_coordinator_and_not_of_its_log() {
 }
 
 #[test]
-fn a_record_that_cannot_be_spelled_fails_its_step() {
+fn a_record_that_cannot_be_encoded_fails_its_step() {
     let mut shard = empty();
     let (records, replies) = shard.ask(1, (66, 5));
     assert_eq!((records, replies), (0, vec![(ticket(1), Err(ErrorCode::UnknownServerError))]));
@@ -202,7 +202,7 @@ fn a_record_that_cannot_be_spelled_fails_its_step() {
 }
 
 #[test]
-fn whoever_waits_when_the_partition_goes_is_sent_away() {
+fn waiting_requests_get_not_coordinator_on_unload() {
     let mut shard = empty();
     shard.ask(1, (7, -1));
     shard.ask(2, (7, 5));
@@ -242,7 +242,7 @@ fn ends(base: i64, producer: i64, commit: bool) -> ValidBatch {
 }
 
 #[test]
-fn loading_is_the_log_from_begin_to_end() {
+fn loading_replays_the_whole_log() {
     let mut loader = Loader::new(Numbers::default());
     loader.apply(&batch(0, None, &[(1, Some(10)), (2, Some(20)), (3, None)]));
     loader.apply(&batch(5, None, &[(1, None), (99, Some(1)), (4, Some(40))]));
@@ -254,7 +254,7 @@ fn loading_is_the_log_from_begin_to_end() {
 }
 
 #[test]
-fn what_a_transaction_wrote_counts_from_its_end_on_unless_others_wrote_later() {
+fn transactional_records_apply_at_commit_unless_overwritten() {
     let mut loader = Loader::new(Numbers::default());
     loader.apply(&batch(0, Some(1), &[(1, Some(10)), (4, Some(40))]));
     loader.apply(&batch(1, Some(2), &[(2, Some(20))]));
@@ -267,7 +267,7 @@ fn what_a_transaction_wrote_counts_from_its_end_on_unless_others_wrote_later() {
 }
 
 #[test]
-fn what_cannot_be_read_is_passed_over_and_told() {
+fn unreadable_records_are_skipped_and_reported() {
     let mut builder = BatchBuilder::new(BatchOptions::default());
     builder.push(NewRecord { key: Some(&[0]), ..NewRecord::default() }).expect("room");
     builder.push(NewRecord { key: None, ..NewRecord::default() }).expect("room");
@@ -283,7 +283,7 @@ fn what_cannot_be_read_is_passed_over_and_told() {
 }
 
 #[test]
-fn of_two_transactions_the_later_record_stays() {
+fn the_later_record_wins_when_two_transactions_write_a_key() {
     let mut loader = Loader::new(Numbers::default());
     loader.apply(&batch(0, Some(1), &[(1, Some(10))]));
     loader.apply(&batch(1, Some(2), &[(1, Some(20))]));
@@ -294,7 +294,7 @@ fn of_two_transactions_the_later_record_stays() {
 }
 
 #[test]
-fn a_transaction_that_was_open_at_loading_goes_on() {
+fn a_transaction_that_was_open_during_loading_can_continue() {
     let mut loader = Loader::new(Numbers::default());
     loader.apply(&batch(0, Some(1), &[(1, Some(10))]));
     let mut shard = loader.finish(Now::default(), &(), EndOffset(1));

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_earliest_reminder_of_a_name_counts() {
+    fn a_timer_keeps_its_earliest_deadline() {
         let mut timers = Timers::default();
         timers.remind("a", 20);
         timers.remind("a", 30);
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cancelled_never_comes_due() {
+    fn a_cancelled_timer_never_fires() {
         let mut timers = Timers::default();
         timers.remind("a", 20);
         timers.remind("b", 30);

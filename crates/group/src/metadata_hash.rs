@@ -74,7 +74,7 @@ mod tests {
 
     /// Computed by Apache Kafka 4.3.1 (`Utils.computeTopicHash`, `computeGroupHash`).
     #[test]
-    fn it_is_the_one_that_kafka_computes() {
+    fn the_hash_matches_kafka() {
         let orders = hash_topic(HashedTopic {
             id: Uuid(((1_u128 << 64) | 2).to_be_bytes()),
             name: "orders",

@@ -344,7 +344,7 @@ fn play(oracle: &str, group: &Str, seed: u64) -> usize {
 
 #[test]
 #[ignore = "needs an Apache Kafka, named by HEADWATER_ORACLE"]
-fn answers_are_those_of_apache_kafka() {
+fn responses_match_apache_kafka() {
     let oracle = std::env::var("HEADWATER_ORACLE").expect("HEADWATER_ORACLE=host:port");
     let begun = SystemTime::UNIX_EPOCH.elapsed().expect("a clock").as_secs();
     let alike: usize =

@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_has_no_cycle_and_its_ends_joined_make_one() {
+    fn a_chain_has_a_cycle_only_when_its_ends_are_joined() {
         let mut edges: Vec<_> = (0..9).map(|node| (node, node + 1)).collect();
         assert_eq!(components(10, &edges), Vec::<Vec<u32>>::new());
         edges.push((9, 0));
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_way_needs_no_deep_stack() {
+    fn a_long_path_does_not_overflow_the_stack() {
         let nodes = 1_000_000;
         let mut edges: Vec<_> = (0..nodes - 1).map(|node| (node, node + 1)).collect();
         edges.push((nodes - 1, 0));

@@ -54,7 +54,7 @@ fn sent(rest: &str) -> String {
 }
 
 #[test]
-fn what_is_read_as_it_was_told_is_well() {
+fn reading_values_at_their_acknowledged_offsets_is_valid() {
     let report = fine(&sent("invoke 8 2 6 - poll\nok 8 7 p:0:0:10:0:1:11:0:2:12"));
     assert_eq!((report.operations, report.sends, report.reads), (4, 3, 3));
     fine("");
@@ -69,7 +69,7 @@ fn offsets_may_have_gaps() {
 }
 
 #[test]
-fn a_value_that_was_passed_by_and_that_nobody_read_is_lost() {
+fn a_skipped_value_that_no_consumer_read_is_lost() {
     let lost = flagged(
         Kind::LostWrite,
         1,
@@ -105,7 +105,7 @@ fn a_value_of_an_unknown_operation_is_lost_only_if_another_of_its_values_was_see
 }
 
 #[test]
-fn of_a_value_at_two_places_the_first_says_how_far_the_log_was_read() {
+fn only_the_first_copy_of_a_duplicate_proves_how_far_the_log_was_read() {
     let sent = "invoke 0 1 0 - s:0:10\nok 0 1 0\ninvoke 1 2 0 - s:0:11\nok 1 1 1\n";
     fine(&format!(
         "{sent}invoke 8 3 6 - poll\nok 8 7 p:0:0:10\ninvoke 9 4 6 - poll\nok 9 7 p:0:5:10"
@@ -113,7 +113,7 @@ fn of_a_value_at_two_places_the_first_says_how_far_the_log_was_read() {
 }
 
 #[test]
-fn what_the_final_phase_does_not_show_is_unseen() {
+fn a_value_missing_from_the_final_phase_is_unseen() {
     let read = |records: &str| sent(&format!("final\ninvoke 8 2 6 - poll\nok 8 7 p{records}"));
     flagged(Kind::Unseen, 1, &read(":0:0:10:0:1:11"));
     flagged(Kind::Unseen, 3, &read(""));
@@ -132,14 +132,14 @@ fn what_the_final_phase_does_not_show_is_unseen() {
 }
 
 #[test]
-fn an_acknowledgement_without_an_offset_is_one() {
+fn an_acknowledgement_without_an_offset_still_counts() {
     let sent = "invoke 0 1 0 - s:0:10\nok 0 1 -\nfinal\ninvoke 1 2 2 - poll\n";
     flagged(Kind::Unseen, 1, &format!("{sent}ok 1 3 p"));
     fine(&format!("{sent}ok 1 3 p:0:0:10"));
 }
 
 #[test]
-fn a_value_of_an_unknown_operation_must_stay_once_it_was_there() {
+fn a_value_with_an_unknown_outcome_must_stay_once_it_was_read() {
     let sent = "invoke 0 1 0 i s:0:10\ninfo 0 1\n";
     let last = "final\ninvoke 9 2 8 - poll\nok 9 9 p";
     fine(&format!("{sent}{last}"));
@@ -175,7 +175,7 @@ fn an_offset_holds_one_value() {
 }
 
 #[test]
-fn a_value_stands_once_unless_its_producer_repeats() {
+fn duplicates_are_legal_only_without_idempotence() {
     let text = |flags: &str| {
         format!(
             "invoke 0 1 0 {flags} s:0:10\nok 0 1 0\ninvoke 1 2 2 - poll\nok 1 3 p:0:0:10:0:1:10"
@@ -187,7 +187,7 @@ fn a_value_stands_once_unless_its_producer_repeats() {
 }
 
 #[test]
-fn a_value_stands_where_it_was_acknowledged() {
+fn a_value_must_be_at_its_acknowledged_offset() {
     for flags in ["i", "-"] {
         flagged(
             Kind::Misplaced,
@@ -204,20 +204,20 @@ fn a_value_stands_where_it_was_acknowledged() {
 }
 
 #[test]
-fn what_nobody_sent_is_invented() {
+fn a_value_that_was_never_sent_is_invented() {
     flagged(Kind::Invented, 1, "invoke 1 2 2 - poll\nok 1 3 p:0:1:10");
     // Sent to another key.
     flagged(Kind::Invented, 1, &sent("invoke 8 2 2 - poll\nok 8 3 p:1:0:10"));
 }
 
 #[test]
-fn a_value_that_was_sent_twice_says_nothing() {
+fn sending_a_value_twice_to_one_key_is_flagged() {
     flagged(Kind::SentTwice, 1, "invoke 0 1 0 - s:0:10\ninvoke 1 1 0 - s:0:10");
     fine("invoke 0 1 0 - s:0:10\ninvoke 1 1 0 - s:1:10");
 }
 
 #[test]
-fn what_failed_is_never_read() {
+fn reading_a_failed_write_is_an_aborted_read() {
     let read = |writer: &str, reader: &str, end: &str| {
         format!(
             "invoke 0 1 0 {writer} s:0:10\n{end} 0 1\ninvoke 1 2 2 {reader} poll\nok 1 3 p:0:0:10"
@@ -243,7 +243,7 @@ fn what_failed_is_never_read() {
 }
 
 #[test]
-fn a_transaction_does_not_read_what_it_sends() {
+fn a_transaction_does_not_read_its_own_writes() {
     let text = |flags: &str| format!("invoke 0 1 0 {flags} s:0:10 poll\nok 0 1 0 p:0:0:10");
     flagged(Kind::PrecommittedRead, 1, &text("ict"));
     legal(Kind::PrecommittedRead, 1, &text("it"));
@@ -281,7 +281,7 @@ fn a_consumer_skips_nothing() {
 }
 
 #[test]
-fn what_was_not_committed_is_no_skip_for_who_reads_what_was() {
+fn read_committed_consumers_may_skip_uncommitted_values() {
     let text = |end: &str, strict: &str| {
         format!(
             "invoke 0 1 0 ict s:0:10\nok 0 1 0\ninvoke 1 1 2 ict s:0:11\n{end} 1 3
@@ -298,7 +298,7 @@ fn what_was_not_committed_is_no_skip_for_who_reads_what_was() {
 }
 
 #[test]
-fn a_failed_operation_moves_no_position_and_an_unknown_one_leaves_it_open() {
+fn a_failed_poll_keeps_the_position_and_an_unknown_one_may_move_it() {
     let text = |end: &str, next: &str| {
         polls("c", ":0:0:10", &format!("invoke 6 2 7 ict poll\n{end} 6 8 p:0:1:11"), next)
     };
@@ -449,13 +449,13 @@ fn a_longer_cycle_is_found_among_other_operations() {
 }
 
 #[test]
-fn a_group_commits_only_what_is_done() {
+fn a_group_commits_only_processed_records() {
     flagged(Kind::CommittedTooFar, 1, &sent("commit 2 0 2 1"));
     fine(&sent("commit 2 0 1 1"));
 }
 
 #[test]
-fn what_was_deleted_is_neither_lost_nor_skipped() {
+fn deleted_records_are_neither_lost_nor_skipped() {
     let text = |deleted: &str| {
         sent(&format!(
             "{deleted}\nassign 2 beginning 0\nfinal\ninvoke 8 2 6 - poll\nok 8 7 p:0:2:12"
@@ -477,7 +477,7 @@ fn what_was_deleted_is_neither_lost_nor_skipped() {
 }
 
 #[test]
-fn what_was_damaged_is_no_loss_but_must_not_be_wrong() {
+fn damaged_records_may_be_missing_but_must_not_be_wrong() {
     let text = |rest: &str| sent(&format!("damaged 0 1\nfinal\n{rest}"));
     fine(&text("invoke 8 2 6 - poll\nok 8 7 p:0:0:10"));
     flagged(Kind::LostWrite, 1, &text("invoke 8 2 6 - poll\nok 8 7 p:0:1:11"));
@@ -520,7 +520,7 @@ fn a_weak_send_may_be_lost_but_not_be_wrong() {
 }
 
 #[test]
-fn the_worst_lag_is_measured_from_when_it_was_known_that_there_is_more() {
+fn lag_is_measured_from_when_the_next_record_became_known() {
     let lag = |rest: &str| fine(&sent(rest)).worst_lag.map(|lag| (lag.time, lag.process.0));
     // Offset 1 was known from time 3, offset 2 from time 5.
     assert_eq!(lag("invoke 8 2 90 - poll\nok 8 91 p:0:0:10"), Some((87, 2)));
@@ -534,7 +534,7 @@ fn the_worst_lag_is_measured_from_when_it_was_known_that_there_is_more() {
 }
 
 #[test]
-fn evidence_is_bounded_and_all_is_counted() {
+fn evidence_is_bounded_but_all_anomalies_are_counted() {
     let mut text = String::from("invoke 0 1 0 - poll\nok 0 1 p");
     (0..100).for_each(|offset| text += &format!(":0:{offset}:{offset}"));
     let history = History::parse(&text).expect("a history");
@@ -544,7 +544,7 @@ fn evidence_is_bounded_and_all_is_counted() {
 }
 
 #[test]
-fn of_a_compacted_key_only_the_last_value_of_a_record_key_must_stay() {
+fn compaction_must_keep_only_the_last_value_of_each_record_key() {
     // Values 10 and 12 share one record key, and 11 has the other.
     let text = |rest: &str| sent(&format!("compacted 0 2\nfinal\n{rest}"));
     fine(&text("invoke 8 2 6 - poll\nok 8 7 p:0:1:11:0:2:12"));

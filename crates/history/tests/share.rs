@@ -46,7 +46,7 @@ fn a_record_may_return_after_a_release_or_an_unknown_outcome() {
 }
 
 #[test]
-fn a_stored_record_needs_an_acceptance_or_a_letter() {
+fn a_stored_record_needs_an_acceptance_or_a_dead_letter() {
     assert_eq!(drained(&["ack 1 0 5 accept sent"]), None);
     assert_eq!(drained(&["letter 0 5 3 15; letter 0 5 3 -"]), None);
     assert_eq!(drained(&[ACCEPTED, "send 0 16"]), None, "its producer has had no answer");
@@ -78,7 +78,7 @@ fn an_offset_has_one_value() {
 }
 
 #[test]
-fn a_count_stays_within_the_limit() {
+fn the_delivery_count_stays_within_the_limit() {
     let counts =
         [0, 1, 3, 4].map(|count| drained(&[&format!("delivery 2 1 0 5 15 {count}"), ACCEPTED]));
     assert_eq!(counts, [Some(WrongCount), None, None, Some(WrongCount)]);
@@ -86,7 +86,7 @@ fn a_count_stays_within_the_limit() {
 }
 
 #[test]
-fn a_letter_below_the_limit_needs_a_rejection() {
+fn a_dead_letter_below_the_delivery_limit_needs_a_rejection() {
     let letter = "letter 0 5 2 15";
     assert_eq!(drained(&["ack 1 0 5 reject sent", letter]), None);
     assert_eq!(drained(&[letter]), Some(EarlyLetter));
@@ -95,7 +95,7 @@ fn a_letter_below_the_limit_needs_a_rejection() {
 }
 
 #[test]
-fn an_accepted_record_has_a_letter_only_if_the_start_may_have_passed_it() {
+fn an_accepted_record_has_a_dead_letter_only_if_the_start_offset_may_have_passed_it() {
     let (sent, letter) = ("send 0 14", "letter 0 5 3 15");
     let [lower, higher] = [
         "delivery 2 1 0 4 14 2; ack 2 0 4 accept sent",
@@ -134,7 +134,7 @@ fn an_event_is_printed_as_it_is_parsed() {
 }
 
 #[test]
-fn the_types_have_kafkas_numbers() {
+fn acknowledgement_types_have_kafkas_codes() {
     let expected =
         [None, Some(AckType::Accept), Some(AckType::Release), Some(AckType::Reject), None];
     assert_eq!([0, 1, 2, 3, 4].map(AckType::from_code), expected);

@@ -51,14 +51,14 @@ final
 }
 
 #[test]
-fn numbers_of_operations_are_the_files_own() {
+fn parsing_renumbers_the_operation_ids() {
     let history = History::parse("invoke 900 1 0 - s:0:1\ninvoke 7 1 0 - s:0:2\nok 7 1 0");
     let printed = history.expect("a history").to_string();
     assert_eq!(printed, "invoke 0 1 0 - s:0:1\ninvoke 1 1 0 - s:0:2\nok 1 1 0\n");
 }
 
 #[test]
-fn a_line_that_is_no_event_is_named() {
+fn a_parse_error_describes_the_invalid_line() {
     for (line, problem) in [
         ("woke 1", "`woke` is no event"),
         ("invoke", "an id is missing"),
@@ -85,7 +85,7 @@ fn a_line_that_is_no_event_is_named() {
 }
 
 #[test]
-fn an_operation_ends_once_and_as_it_began() {
+fn an_operation_completes_once_and_with_matching_results() {
     let mut history = History::new();
     let unknown = OperationId(0);
     assert_eq!(history.complete(unknown, 1, Outcome::fail()), Err(Misuse::Unknown(unknown)));

@@ -126,7 +126,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets_survive_their_text() {
+    fn offset_checkpoints_round_trip() {
         let text = "0\n2\na 0 70\nb 12 0\n";
         let offsets = parse_offsets(text).unwrap();
         assert_eq!(offsets.get(&("a".to_owned(), 0)), Some(&70));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn topics_survive_their_text() {
+    fn topic_id_checkpoints_round_trip() {
         let text = "0\n1\na 3 L_hNNmmaS8ypLe2LBXZNOQ\n";
         let topics = parse_topics(text).unwrap();
         let checked = partitions_to_text(&topics);
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn what_makes_no_sense_is_refused() {
+    fn malformed_checkpoints_are_rejected() {
         for text in ["", "1\n0\n", "0\n1\n", "0\n1\na 0\n", "0\n1\na 0 -1\n", "0\nx\na 0 1\n"] {
             assert!(parse_offsets(text).is_err(), "{text:?}");
         }

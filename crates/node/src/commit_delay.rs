@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_in_flight_together_come_to_share_one_sync() {
+    fn pipelined_requests_end_up_sharing_one_sync() {
         let all = latencies((0..5).map(|count| count * 100), Some(100));
         assert!(all.len() > 5 * COMMITS - 20, "{} requests", all.len());
         assert!(all[all.len() * 999 / 1_000] <= SYNC_US + 400);

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_leave_in_request_order() {
+    fn responses_are_sent_in_request_order() {
         let mut connection = Connection::new(RequestContext::for_tests());
         connection.push_waiting(ticket(1), None);
         let parked = SlotNumber(0);
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn filling_a_slot_that_has_left_changes_nothing() {
+    fn filling_a_slot_that_was_already_sent_changes_nothing() {
         let mut connection = Connection::new(RequestContext::for_tests());
         connection.push_ready(reply("a"));
         connection.pop_ready();
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_may_let_one_api_pass() {
+    fn a_waiting_request_may_let_requests_of_one_api_begin() {
         let mut connection = Connection::new(RequestContext::for_tests());
         connection.push_waiting(ticket(1), Some(ApiKey::Produce));
         assert!(connection.may_begin(&frame(ApiKey::Produce)));
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_is_accepted_at_the_bound() {
+    fn no_request_is_accepted_at_the_in_flight_limit() {
         let mut connection = Connection::new(RequestContext::for_tests());
         for place in 0..IN_FLIGHT_MAX as u32 {
             assert!(connection.may_begin(&frame(ApiKey::Produce)), "at {place}");

@@ -66,7 +66,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_kept_of_a_client_is_short_and_its_own() {
+    fn the_stored_client_id_is_a_truncated_copy() {
         let mut context = RequestContext::for_tests();
         let frame = bytes::Bytes::from(vec![b'x'; 20_000]);
         let id = Str::try_from(frame.clone()).expect("text");

@@ -359,7 +359,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_too_much_is_counted() {
+    fn events_beyond_the_limit_are_only_counted() {
         let facts = Facts::default();
         let replica =
             Replica { topic: Arc::from("t"), partition: PartitionIndex(0), folder: "/logs".into() };

@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn only_news_is_mentioned() {
+    fn only_changed_partitions_are_included() {
         let sessions = FetchSessions::new(10, 1);
         let id = created(&sessions, vec![wanted(0, 0)], 0);
         assert!(sessions.note(id, &key(0), said(5), false, false), "said for the first time");
@@ -396,7 +396,7 @@ mod tests {
     }
 
     #[test]
-    fn who_was_served_goes_behind_the_others() {
+    fn a_served_partition_moves_to_the_end() {
         let sessions = FetchSessions::new(10, 1);
         let id = created(&sessions, vec![wanted(0, 0), wanted(1, 0), wanted(2, 0)], 0);
         sessions.note(id, &key(0), said(1), true, false);
@@ -406,7 +406,7 @@ mod tests {
     }
 
     #[test]
-    fn epochs_must_follow_and_wrap_to_one() {
+    fn epochs_must_be_consecutive_and_wrap_to_one() {
         let sessions = FetchSessions::new(10, 1);
         let id = created(&sessions, vec![wanted(0, 0)], 0);
         let bad = sessions.begin(request(id, 2), Vec::new(), &[], 0);
@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn a_larger_session_takes_the_place_of_an_old_smaller_one() {
+    fn a_larger_session_evicts_an_old_smaller_one() {
         let sessions = FetchSessions::new(1, 1);
         let small = created(&sessions, vec![wanted(0, 0)], 0);
         let later_ms = IDLE_BEFORE_EVICTION_MS + 1;
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn the_cache_is_bounded_and_only_the_idle_make_room() {
+    fn the_cache_is_bounded_and_evicts_only_idle_sessions() {
         let sessions = FetchSessions::new(2, 1);
         let first = created(&sessions, vec![wanted(0, 0)], 0);
         created(&sessions, vec![wanted(0, 0)], 1);

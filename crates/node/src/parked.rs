@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_of_an_earlier_tenant_wakes_nobody() {
+    fn a_stale_ticket_does_not_wake_the_next_request_in_its_slot() {
         let mut table = ParkedTable::new(WorkerId(0));
         let old = park(&mut table, None);
         table.release(old);
@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn deadlines_come_in_order_and_go_with_their_request() {
+    fn deadlines_expire_in_order_and_are_removed_with_their_request() {
         let mut table = ParkedTable::new(WorkerId(0));
         let late = park(&mut table, Some(30));
         let early = park(&mut table, Some(10));
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_waits_for_something_else_has_its_new_deadline_alone() {
+    fn a_request_that_is_parked_again_has_only_its_new_deadline() {
         let mut table = ParkedTable::new(WorkerId(0));
         let ticket = park(&mut table, Some(5));
         let entry = table.take(ticket).expect("parked");

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn one_asks_and_the_others_wait() {
+    fn one_request_asks_for_a_block_and_the_others_wait() {
         let ids = ProducerIds::default();
         assert_eq!(ids.draw(|| ticket(0)), Drawn::AskForBlock);
         assert_eq!(ids.draw(|| ticket(1)), Drawn::Wait);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn when_the_asker_goes_the_next_one_asks() {
+    fn if_the_request_that_asked_for_a_block_ends_the_next_one_asks() {
         let ids = ProducerIds::default();
         let asker = ticket(0).expect("a ticket");
         assert_eq!(ids.draw(|| Some(asker)), Drawn::AskForBlock);
@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_failure_the_next_one_asks_again() {
+    fn after_a_failure_the_next_request_asks_for_a_block() {
         let ids = ProducerIds::default();
         ids.draw(|| ticket(0));
         assert_eq!(ids.failed().len(), 1);

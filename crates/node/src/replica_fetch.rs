@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn a_replica_is_known_by_its_fetch() {
+    fn a_fetch_carries_the_identity_of_its_replica() {
         let mut partition = FetchPartition::default();
         set_durable_end(&mut partition, EndOffset(1 << 40));
         let topic = FetchTopic { partitions: vec![partition], ..FetchTopic::default() };
@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn a_consumer_and_a_malformed_field_name_nobody() {
+    fn a_consumer_fetch_or_a_malformed_field_has_no_replica_identity() {
         let mut request = FetchRequest::default();
         assert_eq!(ReplicaIdentity::read_from(&request), None);
         ME.write_to(&mut request);

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn requests_and_errors_are_told_by_name() {
+    fn requests_and_errors_are_reported_by_name() {
         let counts = RequestCounts::default();
         let (row, _) = api::find(ApiKey::ApiVersions.code(), 4).unwrap();
         counts.took(row, 3);

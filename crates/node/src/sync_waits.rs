@@ -112,7 +112,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_producer_that_mostly_waits_alone_is_found() {
+    fn only_a_producer_that_mostly_waits_with_one_request_in_flight_is_reported() {
         assert!(span(2, 1, true).is_some());
         assert_eq!(span(2, 3, true), None, "it has little to send");
         assert_eq!(span(2, 1, false), None, "it has other requests in flight");
@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn few_producers_are_named_and_not_for_ever() {
+    fn reported_producers_are_limited_in_number_and_expire() {
         let (named, mut context) = (WaitingProducers::default(), RequestContext::for_tests());
         for number in 0..2 * NAMED_MAX {
             context.note_client(Some(&format!("p{number}")));

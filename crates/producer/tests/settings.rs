@@ -46,7 +46,7 @@ fn a_program_needs_this_crate_alone() {
 }
 
 #[test]
-fn fewer_acks_give_up_idempotence() {
+fn weaker_acks_disable_idempotence() {
     let config = ProducerConfig::new("h:1").acks(Acks::Leader);
     assert!(!config.idempotence && config.check().is_ok());
 }

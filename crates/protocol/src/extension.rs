@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_added_is_found() {
+    fn compaction_round_trips_through_tagged_fields() {
         for last_ms in [None, Some(1_700_000_000_000)] {
             let told = Compaction {
                 clean_end: 7,
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn others_tell_nothing() {
+    fn a_missing_or_short_compaction_field_reads_as_none() {
         let mut fields = TaggedFields::default();
         assert_eq!(Compaction::find_in(&fields), None);
         fields.insert(COMPACTION_TAG, Bytes::from_static(b"short"));
@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ratio_is_that_of_bytes() {
+    fn the_dirty_ratio_is_computed_from_bytes() {
         let ratio = |clean_bytes, dirty_bytes| {
             Compaction { clean_bytes, dirty_bytes, ..Compaction::default() }.dirty_ratio()
         };

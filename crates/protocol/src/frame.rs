@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_are_held_against_the_limit() {
+    fn lengths_are_checked_against_the_limit() {
         let parse = |length: i32| FrameLen::parse(length.to_be_bytes(), 100).map(FrameLen::bytes);
         assert_eq!(parse(0), Ok(0));
         assert_eq!(parse(100), Ok(100));

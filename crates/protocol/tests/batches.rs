@@ -88,7 +88,7 @@ proptest! {
     })]
 
     #[test]
-    fn what_is_built_is_read(plans in vec(plan(), 1..20), codec in codec(), other in codec()) {
+    fn batches_round_trip_with_every_codec(plans in vec(plan(), 1..20), codec in codec(), other in codec()) {
         let batch = build(&plans, BatchOptions { compression: codec.into(), ..Default::default() });
         prop_assert_eq!(revalidated(batch.bytes()), Ok(batch.clone()));
         prop_assert!(batch.check_from_client().is_ok());
@@ -119,7 +119,7 @@ proptest! {
     }
 
     #[test]
-    fn lying_records_end_in_an_error(plans in vec(plan(), 1..6), codec in codec(), noise in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4)) {
+    fn corrupt_records_with_a_valid_crc_never_panic(plans in vec(plan(), 1..6), codec in codec(), noise in vec((any::<prop::sample::Index>(), any::<u8>()), 1..4)) {
         // Damaged records with a valid CRC must not cause a panic or an endless iteration.
         let batch = build(&plans, BatchOptions { compression: codec.into(), ..Default::default() });
         let mut bytes = batch.bytes().to_vec();
@@ -155,7 +155,7 @@ proptest! {
     }
 
     #[test]
-    fn noise_is_no_batch(noise in vec(any::<u8>(), 0..200)) {
+    fn random_bytes_never_panic_the_batch_parser(noise in vec(any::<u8>(), 0..200)) {
         let noise = Bytes::from(noise);
         let _ = ReceivedBatches::parse_fetched(noise.clone());
         if let Ok(batches) = ReceivedBatches::parse(noise.clone(), BatchLimits::NONE) {
@@ -210,7 +210,7 @@ fn headers_that_contradict_themselves_are_refused() {
 }
 
 #[test]
-fn lengths_that_cannot_be_are_refused() {
+fn impossible_lengths_are_rejected() {
     let batch = one();
     let size = batch.size_bytes();
     let length = |length: i32| {
@@ -234,7 +234,7 @@ fn lengths_that_cannot_be_are_refused() {
 }
 
 #[test]
-fn clients_must_not_send_everything() {
+fn batches_that_clients_must_not_send_are_rejected() {
     let batch = one();
     assert_eq!(batch.check_from_client(), Ok(()));
     let forged = |at, bytes: &[u8]| forged(&batch, at, bytes).unwrap().check_from_client();
@@ -283,7 +283,7 @@ fn records_and_header_must_agree() {
 }
 
 #[test]
-fn a_place_changes_the_prefix_only() {
+fn assigning_an_offset_changes_only_the_prefix() {
     let batch = one();
     let bytes = batch.bytes().clone();
     let placed = batch.with_place(Offset(41), LeaderEpoch(6));
@@ -309,7 +309,7 @@ fn log_append_time_counts_for_every_record() {
 }
 
 #[test]
-fn compaction_may_leave_nothing_but_the_producer() {
+fn an_empty_batch_with_producer_state_is_valid() {
     let empty = BatchBuilder::new(BatchOptions {
         base_offset: Offset(100),
         producer: Some(ProducerStamp {
@@ -331,7 +331,7 @@ fn compaction_may_leave_nothing_but_the_producer() {
 }
 
 #[test]
-fn a_level_that_does_not_exist_is_named() {
+fn an_unknown_compression_level_is_rejected() {
     for (codec, level) in [(Codec::Gzip, 10), (Codec::Gzip, 0), (Codec::Zstd, 23)] {
         assert_eq!(
             compress(Compression { codec, level: Some(level) }, b"x"),

@@ -54,7 +54,7 @@ macro_rules! dispatch {
 for_each_api!(dispatch);
 
 #[test]
-fn frames_of_clients_survive() {
+fn frames_of_clients_round_trip() {
     let mut clients = BTreeSet::new();
     for line in FRAMES.lines() {
         let [client, kind, key, version, hex] = line.split(' ').collect::<Vec<_>>()[..] else {

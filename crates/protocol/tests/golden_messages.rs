@@ -41,7 +41,7 @@ macro_rules! dispatch {
 for_each_api!(dispatch);
 
 #[test]
-fn frames_of_apache_kafka_survive() {
+fn frames_of_apache_kafka_round_trip() {
     let mut seen = BTreeSet::new();
     for line in FRAMES.lines() {
         let mut words = line.split(' ');

@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn an_error_names_the_place_and_quotes_nothing() {
+    fn an_error_gives_the_position_and_quotes_no_input() {
         for (text, expected) in [
             ("", "the class of a login module in line 1, column 1"),
             ("a required p=\"secret\"", "an option or ';' in line 1, column 22"),

@@ -83,7 +83,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_come_in_the_order_of_time_and_then_of_adding() {
+    fn events_are_ordered_by_time_and_then_by_insertion() {
         let mut agenda = Agenda::default();
         agenda.at(20, "c");
         agenda.at(10, "a");

@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn a_partition_is_given_on_when_its_owner_has_let_go_or_was_silent() {
+    fn a_partition_may_be_reassigned_after_its_owner_gave_it_up_or_timed_out() {
         let mut claims = Claims::default();
         claims.take(&told("a", 5, 10));
         claims.is_member_until("g", "a", 100);

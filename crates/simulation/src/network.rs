@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_arrive_in_order_whatever_the_pieces() {
+    fn bytes_arrive_in_order_however_they_are_split() {
         let mut network = network();
         let pipe = open(&mut network, ENDS);
         let mut arrivals = Vec::new();
@@ -484,7 +484,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_that_lost_power_is_missed_only_by_those_who_send() {
+    fn a_peer_notices_a_power_cut_only_when_it_sends() {
         let mut network = network();
         let pipe = open(&mut network, ENDS);
         let mut arrivals = Vec::new();
@@ -498,7 +498,7 @@ mod tests {
     }
 
     #[test]
-    fn a_machine_misses_a_peer_whichever_of_them_connected() {
+    fn a_machine_detects_a_vanished_peer_on_either_side_of_a_connection() {
         let peer = MachineId(1);
         let ends = Ends { client: Party::Machine(peer), server: MACHINE, port: Port::Controller };
         for gone in [Side::Client, Side::Server] {
@@ -531,7 +531,7 @@ mod tests {
     }
 
     #[test]
-    fn an_island_reaches_nobody() {
+    fn an_isolated_machine_is_unreachable() {
         let mut network = network();
         let far = Ends { server: MachineId(1), ..ENDS };
         network.isolate(MACHINE, 5_000);
@@ -542,7 +542,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cut_holds_back_and_a_reset_loses() {
+    fn a_cut_delays_bytes_and_a_reset_loses_them() {
         let mut network = network();
         let pipe = open(&mut network, ENDS);
         network.cut(CLIENT, Party::Machine(MACHINE), 5_000);

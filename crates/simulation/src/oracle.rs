@@ -530,7 +530,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_fault_excuses_no_wait_beyond_its_trouble() {
+    fn a_fault_excuses_delays_only_until_its_effects_end() {
         let mut oracle = Oracle::new(3);
         oracle.trouble(10 * PROMPT);
         let is_late = [5 * PROMPT, 11 * PROMPT, 11 * PROMPT + 1].map(|now| {

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_left_out_holds_up_the_rest() {
+    fn an_unprocessed_record_holds_back_the_progress() {
         let mut progress = Progress::default();
         for offset in [0, 2, 3] {
             progress.done(offset);

@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plan_loses_machines_faults_and_clients() {
+    fn shrinking_removes_machines_faults_and_clients() {
         let plan = Plan::draw_with_machines(1, 5).expect("a plan");
         let small =
             shrink_plan(&plan, 100, |plan| plan.cluster.is_some() && plan.producers.len() > 1);
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_needed_is_left() {
+    fn shrinking_keeps_only_the_needed_faults() {
         let needed = [3, 17];
         let kept = shrink(&faults(40), 1_000, |some| {
             needed.iter().all(|at| some.iter().any(|fault| fault.at == *at))

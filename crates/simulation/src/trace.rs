@@ -171,7 +171,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hash_tells_what_happened_when_and_in_which_order() {
+    fn the_hash_depends_on_the_content_time_and_order_of_events() {
         let hash = |events: &[(u64, u64, &[u8])]| {
             let mut trace = Trace::default();
             for (at, kind, bytes) in events {

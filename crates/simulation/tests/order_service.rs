@@ -91,7 +91,7 @@ fn billing_bills_every_order() {
 }
 
 #[test]
-fn the_page_shows_these_parts() {
+fn the_guide_quotes_this_code_exactly() {
     let page =
         concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/rust/simulating-your-application.md");
     let page = std::fs::read_to_string(page).unwrap();

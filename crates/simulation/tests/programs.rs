@@ -50,7 +50,7 @@ fn an_error_and_a_panic_fail_the_run_and_no_check_begins() {
 }
 
 #[test]
-fn a_program_that_waits_for_ever_meets_the_time_limit() {
+fn a_program_that_waits_forever_hits_the_time_limit() {
     let report = run(&small().time_limit(3 * SECOND), async |_| std::future::pending().await);
     assert_eq!(failure(&report), "it has not ended within the time limit");
 }
@@ -65,7 +65,7 @@ fn a_program_may_work_long_after_the_faults() {
 }
 
 #[test]
-fn a_program_or_a_setup_that_blocks_is_named() {
+fn a_blocking_program_or_setup_is_reported() {
     fn block() -> ! {
         loop {
             std::thread::park();
@@ -209,7 +209,7 @@ fn a_blocking_client_and_a_socket_are_refused() {
 }
 
 #[test]
-fn a_wrong_setup_is_named() {
+fn an_invalid_setup_is_reported() {
     let drain = |at| vec![Fault { at, machine: 0, kind: FaultKind::Drain }];
     let kind = FaultKind::Emptied { keeps_metadata: false, down: 1 };
     let too_early = vec![Fault { at: 0, machine: 0, kind }];

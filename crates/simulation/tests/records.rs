@@ -48,7 +48,7 @@ fn write(cluster: Cluster, topic: NewTopic, count: u32, election: ElectionType) 
 }
 
 #[test]
-fn acknowledged_records_count_also_if_no_program_reads_them() {
+fn acknowledged_records_are_checked_even_if_no_program_reads_them() {
     let cut = FaultKind::PowerCut { operations: None, down: 1, again: None, seed: 0 };
     let cluster = Cluster::new(1).fault_time(5 * SECOND).listed_faults(vec![fault(3, 0, cut)]);
     // The broker rewrites the batches.

@@ -57,7 +57,7 @@ fn another_fault_gives_another_run() {
 }
 
 #[test]
-fn without_faults_no_rule_is_broken_and_the_broker_lives_on() {
+fn without_faults_no_rule_is_broken_and_the_broker_never_crashes() {
     for seed in seeds(9..=11) {
         let outcome = run(short(seed).with_faults(Vec::new()));
         assert_eq!(outcome.violations, []);
@@ -68,7 +68,7 @@ fn without_faults_no_rule_is_broken_and_the_broker_lives_on() {
 }
 
 #[test]
-fn three_machines_keep_the_same_records_and_nobody_is_missed() {
+fn without_faults_three_machines_keep_the_same_records_and_never_crash() {
     for seed in seeds(1..=2) {
         let outcome = run(short_cluster(seed).calm());
         assert_eq!(outcome.violations, []);
@@ -80,7 +80,7 @@ fn three_machines_keep_the_same_records_and_nobody_is_missed() {
 }
 
 #[test]
-fn a_cluster_does_the_same_each_time() {
+fn a_cluster_gives_the_same_run_each_time() {
     let (first, second) = (run(short_cluster(3)), run(short_cluster(3)));
     assert_eq!(first.violations, []);
     assert_eq!((first.hash, first.events), (second.hash, second.events));

@@ -39,7 +39,7 @@ fn the_workers_use_every_kind_of_acknowledgement() {
 }
 
 #[test]
-fn a_cluster_works_its_jobs_off_in_the_same_way_each_time() {
+fn a_share_group_on_a_cluster_gives_the_same_run_each_time() {
     let ((first, counts), (second, _)) = (run(short(1, 3)), run(short(1, 3)));
     assert!(counts.contains_key("acceptances confirmed"), "{counts:?}");
     assert_eq!((first.hash, first.events), (second.hash, second.events));

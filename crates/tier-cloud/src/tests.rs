@@ -56,7 +56,7 @@ fn the_environment_fills_only_what_the_settings_leave_open() {
 }
 
 #[test]
-fn bad_settings_are_refused_without_their_values() {
+fn bad_settings_are_rejected_without_revealing_their_values() {
     let local = "http://127.0.0.1:1";
     let url = |url: &str| StoreSettings { url: url.into(), ..with_keys(local, "") };
     for (settings, part) in [
@@ -158,7 +158,7 @@ fn answering(status: u16, body: String) -> (Arc<dyn Store>, mpsc::Receiver<Strin
 }
 
 #[test]
-fn each_answer_has_its_kind_and_repeats_no_secret() {
+fn each_error_response_maps_to_its_kind_and_leaks_no_secret() {
     use ErrorKind::{Conflict, Damaged, Misconfigured, NotFound, Unavailable};
     for (status, code, read, write, part) in [
         (404, "NoSuchKey", NotFound, Conflict, "key"),

@@ -225,7 +225,7 @@ fn at(producer: Producer, epoch: i16) -> Producer {
 }
 
 #[test]
-fn markers_leave_only_when_the_decision_is_committed() {
+fn markers_are_sent_only_after_the_decision_is_committed() {
     let (mut rig, producer) = Rig::with_producer(First, 0);
     rig.ask(add(producer, 0, First)).unwrap();
     let ticket = rig.send(end(producer, true, First));
@@ -239,7 +239,7 @@ fn markers_leave_only_when_the_decision_is_committed() {
 }
 
 #[test]
-fn the_next_transaction_begins_with_the_last_marker() {
+fn the_next_transaction_begins_once_the_last_marker_is_written() {
     let (mut rig, producer) = Rig::with_producer(Second, 0);
     rig.ask(add(producer, 0, Second)).unwrap();
     let next = rig.ask(end(producer, true, Second)).unwrap();
@@ -261,7 +261,7 @@ fn no_request_waits_for_markers_that_are_stuck() {
 }
 
 #[test]
-fn a_held_copy_of_an_end_does_not_end_the_next_transaction() {
+fn a_held_end_txn_retry_does_not_end_the_next_transaction() {
     let (mut rig, producer) = Rig::with_producer(First, 0);
     rig.ask(add(producer, 0, First)).unwrap();
     rig.ask(end(producer, true, First)).unwrap();
@@ -272,7 +272,7 @@ fn a_held_copy_of_an_end_does_not_end_the_next_transaction() {
 }
 
 #[test]
-fn ends_of_the_first_protocol_get_kafkas_answers() {
+fn end_txn_in_the_first_protocol_responds_as_kafka_does() {
     let (mut rig, producer) = Rig::with_producer(First, 3);
     for commit in [true, false] {
         assert_eq!(
@@ -296,7 +296,7 @@ fn ends_of_the_first_protocol_get_kafkas_answers() {
 /// librdkafka sends this abort when its records time out. It looks like an abort of the committed transaction, so it must
 /// not succeed. Apache Kafka 4.3.1 answers the same.
 #[test]
-fn the_abort_of_a_transaction_that_could_not_begin_is_rejected_and_a_new_producer_goes_on() {
+fn aborting_a_transaction_that_could_not_begin_fails_and_a_new_producer_can_start() {
     let (mut rig, producer) = Rig::with_producer(First, 3);
     rig.ask(add(producer, 0, First)).unwrap();
     rig.ask(end(producer, true, First)).unwrap();
@@ -307,7 +307,7 @@ fn the_abort_of_a_transaction_that_could_not_begin_is_rejected_and_a_new_produce
 }
 
 #[test]
-fn ends_of_the_second_protocol_get_kafkas_answers() {
+fn end_txn_in_the_second_protocol_responds_as_kafka_does() {
     let (mut rig, producer) = Rig::with_producer(Second, 3);
     assert_eq!(rig.ask(end(at(producer, 2), false, Second)), Err(ProducerFenced));
     assert_eq!(rig.ask(end(producer, true, Second)), Err(InvalidTxnState));
@@ -349,7 +349,7 @@ fn a_producer_whose_epochs_are_used_up_gets_a_new_id() {
 }
 
 #[test]
-fn the_commit_of_a_successor_is_no_answer_to_a_fenced_producer() {
+fn a_fenced_producer_cannot_mistake_the_commit_of_its_successor_for_its_own() {
     let (mut rig, last) = Rig::with_producer(Second, i16::MAX - 1);
     rig.ask(add(last, 0, Second)).unwrap();
     let ticket = rig.send(init(None));
@@ -423,7 +423,7 @@ fn only_partitions_of_the_open_transaction_are_verified() {
 }
 
 #[test]
-fn a_timeout_raises_the_epoch_once_whatever_the_wall_clock_and_the_log_do() {
+fn a_timeout_bumps_the_epoch_once_despite_clock_jumps_and_failed_appends() {
     for jump_ms in [3_600_000, -3_600_000] {
         let (mut rig, producer) = Rig::with_producer(Second, 0);
         rig.ask(add(producer, 0, Second)).unwrap();
@@ -444,7 +444,7 @@ fn a_timeout_raises_the_epoch_once_whatever_the_wall_clock_and_the_log_do() {
 }
 
 #[test]
-fn a_refused_complete_record_is_written_again_without_further_markers() {
+fn a_rejected_complete_record_is_retried_without_resending_markers() {
     let (mut rig, producer) = Rig::with_producer(First, 0);
     rig.ask(add(producer, 0, First)).unwrap();
     rig.ask(end(producer, true, First)).unwrap();

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn points_fire_only_while_armed_and_the_same_for_a_seed() {
+    fn points_fire_only_while_armed_and_are_deterministic_per_seed() {
         let draw = |seed| {
             arm(seed);
             assert!(!paused(|| (0..2_000).any(|_| fires("a point"))));

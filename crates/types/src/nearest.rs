@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn distance_counts_slips() {
+    fn distance_counts_edits() {
         for (a, b, slips) in [
             ("", "", 0),
             ("", "abc", 3),
@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn nearest_answers_only_when_it_is_near() {
+    fn nearest_suggests_only_close_names() {
         let known = ["log.dirs", "log.dir", "num.partitions", "listeners", "retention.ms"];
         let ask = |name| nearest(name, known.into_iter());
         assert_eq!(ask("log.drs"), Some("log.dirs"));

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_know_where_they_begin() {
+    fn entries_record_their_first_line() {
         let lines: Vec<usize> =
             parse("#\na=1\\\n2\n\nb=3").unwrap().into_iter().map(|e| e.line).collect();
         assert_eq!(lines, [2, 5]);

@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn other_texts_are_refused() {
+    fn malformed_ids_are_rejected() {
         for text in
             ["", "ASNFZ4mrTe-BI0VniavN7", "ASNFZ4mrTe-BI0VniavN7ww", "ASNFZ4mrTe+BI0VniavN7w"]
         {

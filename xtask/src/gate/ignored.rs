@@ -26,7 +26,7 @@ xtask/interop/install installs what they need.
 pub const FOREIGN_CLIENTS: &str = "foreign-clients";
 
 /// This test needs a cluster that a person has prepared.
-const MANUAL_TEST: &str = "answers_are_those_of_apache_kafka";
+const MANUAL_TEST: &str = "responses_match_apache_kafka";
 
 /// Runs the chore.
 ///

@@ -119,7 +119,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn changes_may_be_left_to_clients_on_this_machine() {
+    fn changes_can_be_restricted_to_local_clients() {
         let server =
             |remote| ServerConfig::builder().set("metrics.remote.changes", remote).build().unwrap();
         for (peer, is_here) in [

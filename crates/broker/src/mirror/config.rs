@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[test]
-    fn by_default_all_is_copied_but_the_brokers_own_topics() {
+    fn by_default_everything_but_the_brokers_own_topics_is_copied() {
         let config = Config::parse(&settings(&[])).unwrap();
         assert_eq!((config.throttle, config.replication_factor), (None, -1));
         assert!(config.copies_acls && config.copies_quotas && config.includes_group("any"));
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bad_value_is_refused_by_its_name() {
+    fn the_error_for_a_bad_value_names_the_setting() {
         for (name, text) in [
             (BOOTSTRAP, ""),
             (THROTTLE, "0"),
@@ -256,7 +256,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_setting_is_refused_without_its_value() {
+    fn the_error_for_an_unknown_setting_hides_its_value() {
         let error = client(settings(&[("passwort", "open-sesame")]).0).unwrap_err().to_string();
         assert!(error.starts_with("there is no setting passwort"), "{error}");
         assert!(!error.contains("open-sesame"), "{error}");

@@ -242,7 +242,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_epoch_rises_when_fewer_than_ten_are_left() {
+    fn the_epoch_is_raised_when_its_headroom_falls_below_ten() {
         let needed = |ours, source| needed_epoch(LeaderEpoch(ours), LeaderEpoch(source));
         assert_eq!(needed(100, 90), None);
         assert_eq!(needed(100, 91), Some(LeaderEpoch(191)));

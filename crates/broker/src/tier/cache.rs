@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chunk_waits_for_its_reader_and_other_downloads_wait_for_it() {
+    fn a_chunk_is_kept_for_its_reader_while_other_downloads_wait_for_space() {
         let mut cache = cache();
         load(&mut cache, "ab");
         cache.demand(chunk('c'), None);
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_queue_turns_chunks_away_but_lets_an_index_pass() {
+    fn a_full_queue_rejects_chunks_but_accepts_an_index() {
         let mut cache = cache();
         load(&mut cache, "ab");
         for (place, key) in (0..).zip(['c', 'd', 'e']) {
@@ -350,7 +350,7 @@ mod tests {
     }
 
     #[test]
-    fn read_ahead_evicts_only_chunks_that_are_used_up() {
+    fn read_ahead_evicts_only_fully_read_chunks() {
         let mut cache = cache();
         load(&mut cache, "ab");
         cache.touch(&'a', Use::Lookup, 0);
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn far_read_ahead_leaves_half_of_the_room_and_the_threads() {
+    fn far_read_ahead_leaves_half_of_the_cache_and_the_threads_free() {
         let mut cache = Letters::new(Limits { bytes: 80, downloads: 4, queued: 2 });
         load(&mut cache, "ab");
         assert_eq!(ahead(&mut cache, "cde", true), "");

@@ -66,7 +66,7 @@ mod tests {
     const WAIT_MAX: std::time::Duration = std::time::Duration::from_secs(120);
 
     #[test]
-    fn work_beyond_the_threads_waits_for_its_turn() {
+    fn work_is_queued_when_all_threads_are_busy() {
         let (pool, (told, heard)) = (Pool::default(), channel());
         let gates: Vec<_> = (0..3)
             .map(|number| {

@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn a_quick_step_passes_a_waiting_upload_but_not_a_running_one() {
+    fn a_quick_step_overtakes_a_queued_upload_but_not_a_running_one() {
         let mut schedule = claimed();
         assert_eq!(lanes(|out| schedule.attend(KEY, out)), [Quick]);
         let quick = schedule.begin(KEY, Quick).unwrap();

@@ -151,7 +151,7 @@ async fn nodes_log_in_by_scram_before_the_metadata_has_a_user() {
 }
 
 #[test]
-fn only_super_users_pass_a_controller_that_has_not_caught_up() {
+fn a_controller_that_has_not_caught_up_admits_only_super_users() {
     let mut cluster = start(&format!(
         "listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:SASL_PLAINTEXT
          sasl.enabled.mechanisms=PLAIN\nlistener.name.controller.plain.sasl.jaas.config={}
@@ -177,7 +177,7 @@ fn only_super_users_pass_a_controller_that_has_not_caught_up() {
 }
 
 #[tokio::test]
-async fn an_anonymous_caller_needs_the_right_too() {
+async fn an_anonymous_caller_needs_cluster_action_too() {
     let (name, class) = ACLS.split_once('=').unwrap();
     for (super_users, is_served) in [("User:ANONYMOUS", true), ("User:node", false)] {
         let mut cluster = TestCluster::start_with(1, [(name, class), ("super.users", super_users)]);
@@ -194,7 +194,7 @@ async fn an_anonymous_caller_needs_the_right_too() {
 
 /// Without `controller.quorum.voters` the nodes take each other's addresses from the metadata.
 #[tokio::test]
-async fn an_open_quorum_rolls_to_a_closed_listener() {
+async fn a_plaintext_quorum_moves_to_a_secured_listener_by_rolling_restarts() {
     let ours = authority();
     let mut cluster = start(&format!(
         "{}listener.security.protocol.map=PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT,CLOSED:SASL_SSL
@@ -233,7 +233,7 @@ async fn an_open_quorum_rolls_to_a_closed_listener() {
 }
 
 #[test]
-fn a_check_names_an_open_controller_listener_and_a_missing_login() {
+fn the_security_check_reports_an_insecure_controller_listener_and_a_missing_login() {
     let check = |protocol: &str, more: &str| {
         let text = format!(
             "node.id=1\nprocess.roles=controller\nlisteners=C://:9093\ncontroller.listener.names=C

@@ -238,7 +238,7 @@ async fn an_active_controller_whose_disk_hangs_hands_over_and_returns() {
 
 #[tokio::test]
 #[should_panic(expected = "within log.dir.failure.timeout.ms")]
-async fn a_broker_stops_if_no_controller_learns_of_its_failed_folder() {
+async fn a_broker_stops_if_no_controller_learns_of_its_failed_log_directory() {
     let ports = Ports::take();
     let [own, first, second] = [(); 3].map(|()| tempfile::tempdir().unwrap());
     let one = Broker::start(ports.dynamic(1, "broker,controller", 1, &own)).await.unwrap();
@@ -268,7 +268,7 @@ async fn a_broker_stops_if_no_controller_learns_of_its_failed_folder() {
 }
 
 #[tokio::test]
-async fn nodes_that_began_alone_are_not_ready_beside_each_other() {
+async fn nodes_that_bootstrapped_separate_clusters_are_not_ready_in_one_quorum() {
     let ports = Ports::take();
     let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     for (node, folder) in ["1", "2"].into_iter().zip(&folders) {
@@ -360,7 +360,7 @@ async fn controllers_and_brokers_are_separate_nodes_with_ids_of_their_own() {
 }
 
 #[tokio::test]
-async fn a_topic_that_a_client_creates_by_using_it_gets_the_brokers_defaults() {
+async fn an_auto_created_topic_gets_the_defaults_of_the_broker_that_was_asked() {
     let ports = Ports::take();
     let folders: Vec<TempDir> = (0..2).map(|_| tempfile::tempdir().unwrap()).collect();
     let first = Broker::start(ports.dynamic(1, "broker,controller", 1, &folders[0])).await.unwrap();
@@ -382,7 +382,7 @@ async fn a_topic_that_a_client_creates_by_using_it_gets_the_brokers_defaults() {
 }
 
 #[tokio::test]
-async fn the_only_voter_is_replaced_through_a_broker_without_a_vote() {
+async fn the_only_voter_is_replaced_through_a_broker_only_node() {
     let mut cluster = TestCluster::start(1);
     assert_eq!((cluster.add_broker(), cluster.add_combined()), (2, 3));
     let config = ClientConfig::new(parse_bootstrap(cluster.broker(2).bootstrap()).unwrap());
@@ -415,7 +415,7 @@ async fn the_only_voter_is_replaced_through_a_broker_without_a_vote() {
 }
 
 #[tokio::test]
-async fn a_single_node_that_listens_for_others_serves_when_it_has_started() {
+async fn a_single_node_with_a_controller_listener_serves_right_after_startup() {
     let (ports, folder) = (Ports::take(), tempfile::tempdir().unwrap());
     for round in 0..10 {
         let broker =
@@ -432,7 +432,7 @@ async fn a_single_node_that_listens_for_others_serves_when_it_has_started() {
 }
 
 #[tokio::test]
-async fn a_node_that_has_lost_its_metadata_never_begins_a_cluster() {
+async fn a_node_that_has_lost_its_metadata_never_bootstraps_a_cluster() {
     let (ports, folder) = (Ports::take(), tempfile::tempdir().unwrap());
     let config = |servers| ports.dynamic(1, "broker,controller", servers, &folder);
     Broker::start(config(1)).await.unwrap().shutdown().await.unwrap();
@@ -444,7 +444,7 @@ async fn a_node_that_has_lost_its_metadata_never_begins_a_cluster() {
 }
 
 #[test]
-fn a_killed_broker_without_a_vote_is_fenced_long_before_its_session_ends() {
+fn a_killed_broker_only_node_is_fenced_long_before_its_session_expires() {
     let mut cluster = TestCluster::start_with(1, [("broker.session.timeout.ms", "86400000")]);
     let node = cluster.add_broker();
     cluster.broker(node).kill();
@@ -453,7 +453,7 @@ fn a_killed_broker_without_a_vote_is_fenced_long_before_its_session_ends() {
 }
 
 #[tokio::test]
-async fn a_node_with_the_metadata_of_another_cluster_names_both() {
+async fn a_node_with_another_clusters_metadata_reports_both_cluster_ids() {
     let folders: Vec<TempDir> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
     let (old, new) = (Ports::take(), Ports::take());
     let start = |ports: &Ports, node, roles, folder: usize| {

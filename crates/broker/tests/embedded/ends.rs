@@ -157,7 +157,7 @@ async fn broker_that_panics() -> (Broker, Arc<Panics>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_panics_when_it_is_resumed_costs_its_connection_alone() {
+async fn a_request_that_panics_when_resumed_closes_only_its_connection() {
     let (broker, panics) = broker_that_panics().await;
     let (mut reader, mut other) = (Client::connect(&broker), Client::connect(&broker));
     assert_eq!(other.create_topic("boom"), 0);
@@ -172,7 +172,7 @@ async fn a_request_that_panics_when_it_is_resumed_costs_its_connection_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_panics_at_its_deadline_costs_its_connection_alone() {
+async fn a_request_that_panics_at_its_deadline_closes_only_its_connection() {
     let (broker, _) = broker_that_panics().await;
     let (mut reader, mut other) = (Client::connect(&broker), Client::connect(&broker));
     assert_eq!(other.create_topic("boom"), 0);
@@ -226,7 +226,7 @@ async fn pipelined_produces_are_answered_in_order_and_a_stop_releases_the_direct
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_empty_log_folder_of_a_cluster_begins_no_other_one() {
+async fn an_empty_log_directory_of_a_cluster_does_not_bootstrap_a_new_cluster() {
     let place = tempfile::tempdir().expect("a folder");
     let [first, second, killed, missing] =
         ["first", "second", "killed", "missing"].map(|name| place.path().join(name));
@@ -250,7 +250,7 @@ async fn an_empty_log_folder_of_a_cluster_begins_no_other_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_metadata_log_that_a_changed_setting_has_left_behind_is_named() {
+async fn a_metadata_log_that_a_changed_setting_has_left_behind_is_reported() {
     let place = tempfile::tempdir().expect("a folder");
     let [data, new] = ["data", "new"].map(|name| place.path().join(name));
     let broker = Broker::start(stored(&data)).await.expect("a broker starts");
@@ -325,7 +325,7 @@ async fn a_start_that_fails_leaves_nothing_running() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_refused_first_start_leaves_a_formatted_folder_new() {
+async fn a_formatted_directory_still_counts_as_new_after_a_failed_first_start() {
     let place = tempfile::tempdir().expect("a folder");
     let [data, metadata] = ["data", "metadata"].map(|name| place.path().join(name));
     std::fs::create_dir(&data).expect("made");

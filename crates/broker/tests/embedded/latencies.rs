@@ -33,7 +33,7 @@ fn figure(broker: &Broker, line: &str) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_request_that_waits_takes_as_long_as_it_waits() {
+async fn a_requests_total_time_includes_its_wait() {
     let config = ServerConfig::embedded().assignment("metrics.listener=127.0.0.1:0").expect("one");
     let mut options = BrokerOptions::ephemeral().expect("the settings are fixed");
     options.server = config.build().expect("settings");

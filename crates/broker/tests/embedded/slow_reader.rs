@@ -103,7 +103,7 @@ async fn others_are_served_while_a_client_does_not_read() {
 
 /// Every pipelined request is handled, in order, as the client reads the earlier responses.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
-async fn pipelined_requests_are_answered_in_order_as_their_answers_are_read() {
+async fn pipelined_requests_are_answered_in_order_as_their_responses_are_read() {
     let broker = start().await;
     let bootstrap = broker.bootstrap();
     let talk = move || {

@@ -40,7 +40,7 @@ async fn log_start(broker: &TestBroker) -> i64 {
 }
 
 #[tokio::test]
-async fn retention_and_sessions_end_when_the_test_says_so() {
+async fn advancing_the_clock_triggers_retention_and_expires_sessions() {
     /// Enough groups to overflow a stack of [`STACK_BYTES`] if they were handled recursively.
     const GROUPS: usize = 1_000;
     const STACK_BYTES: usize = 256 << 10;
@@ -115,7 +115,7 @@ async fn a_paused_broker_is_silent_and_loses_nothing() {
 }
 
 #[tokio::test]
-async fn requests_wait_as_long_as_they_are_told() {
+async fn an_injected_delay_holds_requests_back() {
     const DELAY: Duration = Duration::from_millis(100);
     let broker = TestBroker::start();
     let client = client(&broker);
@@ -131,7 +131,7 @@ async fn requests_wait_as_long_as_they_are_told() {
 }
 
 #[tokio::test]
-async fn a_refusal_that_is_no_matter_of_time_is_told() {
+async fn an_injected_non_retriable_error_reaches_the_application() {
     let broker = TestBroker::start();
     let producer = producer(&broker);
     assert_eq!(offset(send(&producer, "1").await).await, 0);
@@ -142,7 +142,7 @@ async fn a_refusal_that_is_no_matter_of_time_is_told() {
 }
 
 #[test]
-fn brokers_live_side_by_side_and_leave_nothing() {
+fn brokers_run_side_by_side_and_leave_no_files_behind() {
     let brokers: Vec<_> = (0..3).map(|_| TestBroker::start()).collect();
     let folders: Vec<_> = brokers.iter().map(|broker| broker.folder().to_owned()).collect();
     assert!(folders.iter().all(|folder| folder.exists()));

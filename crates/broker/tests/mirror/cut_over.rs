@@ -120,7 +120,7 @@ async fn a_name_conflict_blocks_neither_chosen_topics_nor_a_mirror_that_excludes
 }
 
 #[tokio::test]
-async fn a_forced_stop_without_the_source_names_a_topic_with_a_name_conflict() {
+async fn a_forced_stop_without_the_source_reports_a_topic_name_conflict() {
     let (mut source, _target, pair) = start();
     mirror_with_conflict(&pair).await;
     source.kill();
@@ -171,7 +171,7 @@ async fn a_stop_waits_for_a_transaction_and_a_producer_waits_for_the_stop() {
 }
 
 #[tokio::test]
-async fn no_record_passes_for_a_duplicate_of_a_mirrored_producer() {
+async fn a_local_record_is_never_mistaken_for_a_mirrored_producers_duplicate() {
     let (_source, _target, pair) = start();
     pair.target.create_topic("local", 1, &[]).await;
     let early = pair.target.producer(&[]);
@@ -194,7 +194,7 @@ async fn no_record_passes_for_a_duplicate_of_a_mirrored_producer() {
 }
 
 #[tokio::test]
-async fn a_forgotten_producer_is_reported() {
+async fn a_write_to_the_source_after_the_cut_over_is_reported() {
     let (_source, _target, pair) = start();
     pair.mirror_topic("orders", 2).await;
     pair.stop().await;
@@ -214,7 +214,7 @@ async fn a_forced_stop_aborts_an_open_transaction() {
 }
 
 #[tokio::test]
-async fn a_forced_stop_works_below_the_minimum_of_replicas() {
+async fn a_forced_stop_works_below_min_insync_replicas() {
     let mut source = broker("source", &[]);
     let mut target = three_brokers(&[("min.insync.replicas", "3")]);
     let pair = Pair::new(source.bootstrap(), &target.bootstrap());
@@ -235,7 +235,7 @@ async fn a_forced_stop_works_below_the_minimum_of_replicas() {
 }
 
 #[tokio::test]
-async fn a_reverse_mirror_leads_back_to_the_source() {
+async fn a_reverse_mirror_fails_back_to_the_source() {
     let (source, target, pair) = start();
     pair.mirror_topic("orders", 2).await;
     pair.stop().await;

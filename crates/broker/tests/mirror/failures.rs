@@ -35,7 +35,7 @@ fn copy_directory(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn a_source_that_has_lost_its_end_fails_the_partition() {
+async fn a_truncated_source_log_fails_the_partition() {
     let (mut source, _target, pair) = start();
     pair.mirror_topic("orders", 1).await;
     let backup = tempfile::tempdir().unwrap();

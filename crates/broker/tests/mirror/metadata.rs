@@ -19,7 +19,7 @@ fn orders() -> Resource<'static> {
 }
 
 #[tokio::test]
-async fn effective_configs_are_copied_without_those_of_replication() {
+async fn effective_configs_are_copied_except_for_replication_configs() {
     let (_source, _target, pair) = start_with(&[("log.retention.ms", "-1")], &[]);
     let (size, minimum) = ("max.message.bytes", "min.insync.replicas");
     pair.target.create_topic("local", 1, &[]).await;
@@ -92,7 +92,7 @@ async fn internal_topics_are_not_copied_and_missing_users_are_listed() {
 }
 
 #[tokio::test]
-async fn acls_come_and_go_with_the_source_but_local_ones_and_the_fence_do_not() {
+async fn copied_acls_follow_the_source_but_local_acls_and_the_fence_do_not() {
     let (_source, _target, pair) = start_with(&AUTHORIZER, &AUTHORIZER);
     let (source, target) = (&pair.source.admin, &pair.target.admin);
     let [copied, local] =
@@ -145,7 +145,7 @@ async fn the_sources_own_denial_of_writes_is_copied_unless_the_topic_has_stopped
 }
 
 #[tokio::test]
-async fn a_fence_is_never_the_first_acl_and_goes_when_the_cut_over_is_called_off() {
+async fn a_fence_is_never_the_first_acl_and_is_removed_when_the_cut_over_is_cancelled() {
     let (_source, _target, pair) = start_with(&AUTHORIZER, &AUTHORIZER);
     pair.mirror_topic("orders", 1).await;
     // An open transaction keeps the cut-over from finishing.
@@ -174,7 +174,7 @@ async fn a_fence_is_never_the_first_acl_and_goes_when_the_cut_over_is_called_off
 }
 
 #[tokio::test]
-async fn a_failback_names_the_old_fence_and_a_copied_one() {
+async fn a_failback_reports_the_old_fence_and_a_copied_one() {
     const KIND: &str = "denied-writes";
     let (source, target, pair) = start_with(&AUTHORIZER, &AUTHORIZER);
     let open = Acl::allow("User:*", Operation::All, orders()).unwrap();
@@ -201,7 +201,7 @@ async fn a_failback_names_the_old_fence_and_a_copied_one() {
 }
 
 #[tokio::test]
-async fn quotas_come_and_go_with_the_source_but_local_ones_do_not() {
+async fn copied_quotas_follow_the_source_but_local_quotas_do_not() {
     const RATE: &str = "producer_byte_rate";
     let (_source, _target, pair) = start();
     let (source, target) = (&pair.source.admin, &pair.target.admin);
@@ -221,7 +221,7 @@ async fn quotas_come_and_go_with_the_source_but_local_ones_do_not() {
 }
 
 #[tokio::test]
-async fn a_dry_run_names_a_conflict_and_changes_nothing() {
+async fn a_dry_run_reports_a_conflict_and_changes_nothing() {
     let (_source, _target, pair) = start();
     pair.source.create_topic("orders", 1, &[]).await;
     pair.source.create_topic("payments", 1, &[]).await;

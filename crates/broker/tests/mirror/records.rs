@@ -71,7 +71,7 @@ async fn new_topics_and_partitions_are_copied_unless_they_are_excluded() {
 }
 
 #[tokio::test]
-async fn a_mirrored_topic_refuses_each_change() {
+async fn a_mirrored_topic_rejects_every_change() {
     let (_source, _target, pair) = start();
     pair.mirror_topic("orders", 3).await;
     let (admin, refused) = (&pair.target.admin, Some(ErrorCode::PolicyViolation));
@@ -213,7 +213,7 @@ async fn a_compacted_topic_without_its_last_records_is_copied_and_cut_over() {
 }
 
 #[tokio::test]
-async fn three_brokers_go_on_while_each_is_killed() {
+async fn mirroring_continues_while_each_of_three_brokers_is_killed_in_turn() {
     let (source, mut target) = (broker("source", &[]), three_brokers(&[]));
     let pair = Pair::new(source.bootstrap(), &target.bootstrap());
     pair.source.create_topic("orders", 3, &[]).await;

@@ -59,7 +59,7 @@ async fn members_at_the_source_block_a_stop_and_the_group_then_continues_here() 
 }
 
 #[tokio::test]
-async fn a_group_that_has_fetched_here_keeps_its_start() {
+async fn a_share_group_that_has_fetched_locally_keeps_its_start_offset() {
     let (_source, _target, pair) = start();
     pair.mirror_topic("jobs", 3).await;
     set_start(&pair.target, "workers", 0).await;

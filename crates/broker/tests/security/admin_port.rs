@@ -41,7 +41,7 @@ async fn a_change_needs_the_token_or_a_listed_certificate() {
 }
 
 #[test]
-fn a_protection_that_cannot_work_refuses_the_start() {
+fn invalid_admin_port_security_settings_fail_startup() {
     for (name, value, reason) in [
         ("metrics.changes.token", " ", "is empty"),
         ("metrics.changes.principals", "CN=a", "User:CN=a"),

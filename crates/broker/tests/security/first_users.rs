@@ -6,7 +6,7 @@ use headwater_metadata::config::FirstUser;
 use headwater_security::sasl::ScramHash;
 
 #[tokio::test]
-async fn only_a_new_cluster_takes_them_so_a_deleted_user_stays_deleted() {
+async fn only_a_new_cluster_adds_initial_users_so_a_deleted_user_stays_deleted() {
     let folder = tempfile::tempdir().expect("a folder");
     let mut server = ServerConfig::embedded()
         .set("log.dirs", &folder.path().to_string_lossy())

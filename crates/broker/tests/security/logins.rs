@@ -54,7 +54,7 @@ fn receive(mut stream: &TcpStream) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn a_request_behind_a_bare_password_is_answered_only_if_the_password_is_right() {
+fn a_request_pipelined_after_a_raw_sasl_token_is_answered_only_if_the_login_succeeds() {
     let broker = TestBroker::start_with(SETTINGS);
     for (message, is_right) in [(b"\0alice\0secret", true), (b"\0alice\0guess!", false)] {
         let stream = connect(&broker);
@@ -89,7 +89,7 @@ fn cve_2022_34917_only_a_client_that_has_logged_in_may_claim_memory() {
 }
 
 #[tokio::test]
-async fn a_key_set_that_cannot_be_used_refuses_the_start() {
+async fn an_unusable_key_set_fails_startup() {
     let folder = tempfile::tempdir().expect("a folder");
     let file = folder.path().join("jwks");
     let url = format!("file:{}", file.display());

@@ -83,7 +83,7 @@ async fn a_changed_file_is_loaded_unless_it_is_bad() {
 }
 
 #[tokio::test]
-async fn altered_stores_are_checked_first_and_outlast_a_restart() {
+async fn altered_tls_stores_are_validated_first_and_survive_a_restart() {
     let (site, foreign) = (Site::new(), Site::new());
     let first = site.issue("first", "broker");
     let mut broker = site.start(&first);

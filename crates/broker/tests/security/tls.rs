@@ -68,7 +68,7 @@ pub async fn metric(broker: &TestBroker, name: &str) -> f64 {
 }
 
 #[tokio::test]
-async fn records_of_all_sizes_pass_from_memory_and_from_files() {
+async fn records_of_all_sizes_are_sent_over_tls_from_memory_and_from_files() {
     let values = [0, 1, 16_384, 65_500, 131_072, 900_000]
         .map(|size| (0..size).map(|at| (at % 251) as u8).collect::<Vec<u8>>());
     for (security, protocol) in [
@@ -106,7 +106,7 @@ async fn records_of_all_sizes_pass_from_memory_and_from_files() {
 }
 
 #[tokio::test]
-async fn requests_that_wait_inside_the_session_are_answered() {
+async fn requests_buffered_in_the_tls_session_are_answered() {
     let security = TestSecurity::new().tls();
     let broker = TestBroker::start_with(security.settings());
     let mut stream = connect(&broker, security.settings()).await;
@@ -129,7 +129,7 @@ async fn requests_that_wait_inside_the_session_are_answered() {
 }
 
 #[tokio::test]
-async fn bad_input_is_closed_and_counted_while_others_go_on() {
+async fn connections_with_bad_input_are_closed_and_counted_while_others_keep_working() {
     const ALERT: u8 = 21;
     let security = TestSecurity::new().mutual_tls();
     let broker = TestBroker::start_with(security.settings().chain([METRICS]));
@@ -158,7 +158,7 @@ async fn bad_input_is_closed_and_counted_while_others_go_on() {
 }
 
 #[tokio::test]
-async fn half_handshakes_hold_up_nobody_and_time_out() {
+async fn unfinished_handshakes_block_no_other_client_and_time_out() {
     const HALF: &[u8] = b"\x16\x03\x01\x02\0\x01";
     let security = TestSecurity::new().tls();
     let mut broker = TestBroker::start_with(security.settings().chain([METRICS]));
@@ -179,7 +179,7 @@ async fn half_handshakes_hold_up_nobody_and_time_out() {
 }
 
 #[tokio::test]
-async fn a_certificate_that_no_rule_maps_gets_no_answer() {
+async fn a_certificate_that_no_rule_maps_gets_no_response() {
     let security = TestSecurity::new().mutual_tls();
     let broker = TestBroker::start_with(
         security.settings().chain([("ssl.principal.mapping.rules", "RULE:CN=alice/alice/")]),

@@ -32,7 +32,7 @@ async fn a_session_from_before_a_reset_cannot_undo_it() {
 }
 
 #[tokio::test]
-async fn a_group_that_was_deleted_begins_anew() {
+async fn a_deleted_group_starts_from_scratch() {
     for brokers in [1, 3] {
         let site = Site::start(brokers).await;
         let a = work(&site).await;
@@ -45,7 +45,7 @@ async fn a_group_that_was_deleted_begins_anew() {
 }
 
 #[tokio::test]
-async fn a_topic_that_was_deleted_begins_anew() {
+async fn a_recreated_topic_starts_without_share_state() {
     let mut site = Site::start(1).await;
     let mut a = work(&site).await;
     let topic_names = vec![TOPIC.into()];
@@ -81,7 +81,7 @@ async fn level_0_turns_share_groups_off_and_keeps_their_state() {
 }
 
 #[tokio::test]
-async fn the_state_topic_comes_with_the_first_share_group() {
+async fn the_state_topic_is_created_with_the_first_share_group() {
     let site = Site::start(1).await;
     site.produce(0..1).await;
     site.cluster.advance(Duration::from_secs(10 * 60));

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 #[tokio::test]
-async fn only_a_released_record_comes_again() {
+async fn only_a_released_record_is_redelivered() {
     for brokers in [1, 3] {
         let site = Site::start(brokers).await;
         site.produce(0..4).await;
@@ -106,7 +106,7 @@ async fn stale_sessions_and_bad_acknowledgements_change_nothing() {
 }
 
 #[tokio::test]
-async fn a_group_that_reads_committed_records_passes_aborted_ones() {
+async fn a_read_committed_group_skips_aborted_records() {
     let site = Site::start(1).await;
     site.configure_group(&[("share.isolation.level", "read_committed")]).await;
     let properties = BTreeMap::from([

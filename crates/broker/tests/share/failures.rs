@@ -38,7 +38,7 @@ async fn a_crash_keeps_the_state_and_ends_the_sessions() {
 }
 
 #[tokio::test]
-async fn a_new_leader_delivers_only_what_is_not_done() {
+async fn a_new_leader_delivers_only_uncompleted_records() {
     let mut site = Site::start(3).await;
     let _a = work(&site).await;
     let leader = site.cluster.leader(TOPIC, 0).unwrap();

@@ -21,7 +21,7 @@ async fn until_leader(cluster: &TestCluster, node: usize) {
 }
 
 #[tokio::test]
-async fn the_topic_stays_whole_while_its_leaders_are_killed() {
+async fn no_record_is_lost_while_the_leaders_are_killed() {
     let (_bucket, mut cluster, side) = start(&[1, 2, 3], &[]).await;
     side.fill(0..40).await;
     for end in [80, 120] {
@@ -36,7 +36,7 @@ async fn the_topic_stays_whole_while_its_leaders_are_killed() {
 }
 
 #[tokio::test]
-async fn the_late_write_of_a_frozen_leader_is_refused() {
+async fn the_late_write_of_a_frozen_leader_is_rejected() {
     let (bucket, mut cluster, side) = start(&[1, 2, 3], &[]).await;
     side.fill(0..40).await;
     bucket.set(State::FreezingManifest);

@@ -62,7 +62,7 @@ async fn a_hanging_store_holds_up_neither_local_clients_nor_a_restart() {
 }
 
 #[tokio::test]
-async fn a_missing_or_changed_object_is_named_and_never_skipped() {
+async fn a_missing_or_changed_object_is_reported_and_never_skipped() {
     for kind in ["missing", "damaged"] {
         let (bucket, broker, side) = start(&[]).await;
         side.fill(0..60).await;

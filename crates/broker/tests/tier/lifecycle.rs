@@ -18,7 +18,7 @@ async fn until_empty(bucket: &Bucket, folder: &str) {
 }
 
 #[tokio::test]
-async fn a_recreated_topic_meets_no_old_record() {
+async fn a_recreated_topic_has_no_old_records() {
     let (bucket, _broker, side) = start(&[]).await;
     side.write(TOPIC, 100..160).await;
     side.until_local_start(30).await;
@@ -32,7 +32,7 @@ async fn a_recreated_topic_meets_no_old_record() {
 }
 
 #[tokio::test]
-async fn an_old_topic_is_switched_on_and_off_and_on_again() {
+async fn tiering_of_an_existing_topic_is_enabled_disabled_and_enabled_again() {
     let bucket = Bucket::create();
     let broker = bucket.broker("first");
     let side = Side::new(broker.bootstrap(), Vec::new());
@@ -75,7 +75,7 @@ async fn a_new_cluster_restores_a_topic_from_the_bucket_alone() {
 }
 
 #[tokio::test]
-async fn a_restore_takes_no_store_from_a_cluster_that_came_after_its_plan() {
+async fn a_restore_does_not_take_over_a_store_whose_owner_changed_after_the_plan() {
     let (bucket, first, side) = start(&[]).await;
     side.fill(0..40).await;
     drop(first);

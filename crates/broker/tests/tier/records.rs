@@ -88,7 +88,7 @@ async fn delete_records_and_retention_move_the_start_and_delete_objects() {
 }
 
 #[tokio::test]
-async fn many_readers_get_through_a_small_cache() {
+async fn many_readers_make_progress_with_a_small_cache() {
     let more = [("internal.segment.bytes", "6000000"), ("local.retention.bytes", "6000000")];
     let (_bucket, broker, side) = start(&more).await;
     let (producer, value) =

@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn hosts_names_and_both_kinds_of_ip_addresses() {
+    fn host_names_and_ipv4_and_ipv6_addresses_are_parsed() {
         assert_eq!(shown("a:1, b.example:2,").unwrap(), ["a:1", "b.example:2"]);
         assert_eq!(shown("127.0.0.1").unwrap(), ["127.0.0.1:9092"]);
         assert_eq!(shown("[::1]:9,[fe80::2]").unwrap(), ["[::1]:9", "[fe80::2]:9092"]);
@@ -90,7 +90,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_address() {
+    fn empty_and_malformed_addresses_are_rejected() {
         assert_eq!(shown(""), Err(AddressError::Empty));
         assert_eq!(shown(" , "), Err(AddressError::Empty));
         for text in [":9", "h:", "h:0", "h:65536", "h:x", "::1", "[::1", "[::1]9", "http://h:9"] {

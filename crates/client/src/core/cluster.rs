@@ -400,7 +400,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_for_some_topics_keeps_the_others() {
+    fn a_response_for_some_topics_keeps_the_others() {
         let first = Cluster::default().after_all_topics(&response(vec![topic("a", 1, 1, 0)]));
         let second = first.after_some_topics(&response(vec![topic("b", 2, 2, 0)]));
         assert_eq!(second.topics().len(), 2);
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn an_older_leader_epoch_is_not_believed_of_the_same_topic() {
+    fn an_older_leader_epoch_is_ignored_for_the_same_topic_id() {
         let now = Cluster::default().after_all_topics(&response(vec![topic("a", 1, 1, 5)]));
         let older = now.after_some_topics(&response(vec![topic("a", 1, 2, 4)]));
         assert_eq!(older.leader("a", 0), Some((BrokerId(1), LeaderEpoch(5))));
@@ -426,7 +426,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hint_is_taken_only_when_it_is_newer() {
+    fn a_leader_hint_applies_only_if_it_is_newer() {
         let now = Cluster::default().after_all_topics(&response(vec![topic("a", 1, 1, 5)]));
         let hint = |epoch: i32, leader: i32, address: Option<BrokerAddress>| LeaderHint {
             topic: "a".to_owned(),
@@ -459,7 +459,7 @@ mod tests {
     }
 
     #[test]
-    fn every_way_of_not_having_a_route_is_told_apart() {
+    fn each_reason_for_a_missing_route_has_its_own_error() {
         let cluster = Cluster::default().after_all_topics(&response(vec![topic("a", 1, -1, 5)]));
         let route = |destination| cluster.route(&destination);
         assert_eq!(route(Destination::AnyBroker), Ok(Route::AnyBroker));
@@ -523,7 +523,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_failed_is_gone_and_its_code_kept() {
+    fn a_topic_with_an_error_is_removed_and_its_error_code_is_kept() {
         let now = Cluster::default().after_all_topics(&response(vec![topic("a", 1, 1, 5)]));
         let mut gone = topic("a", 0, -1, -1);
         gone.error_code = 3;

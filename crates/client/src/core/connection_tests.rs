@@ -105,7 +105,7 @@ fn the_best_common_version_is_used() {
 }
 
 #[test]
-fn nothing_is_taken_before_the_versions_are_known() {
+fn no_request_is_accepted_before_the_versions_are_known() {
     let mut connection = connection();
     let options = SendOptions { version: 0, timeout_ms: 1 };
     let request = DescribeClusterRequest::default();
@@ -113,7 +113,7 @@ fn nothing_is_taken_before_the_versions_are_known() {
 }
 
 #[test]
-fn an_unknown_api_versions_version_is_asked_again_within_the_brokers_range() {
+fn an_unsupported_api_versions_request_is_retried_within_the_brokers_range() {
     let mut connection = connection();
     assert_eq!(sent(&mut connection), [(18, 4, 0)]);
     // The response has the layout of version 0, regardless of the requested version.
@@ -126,7 +126,7 @@ fn an_unknown_api_versions_version_is_asked_again_within_the_brokers_range() {
 }
 
 #[test]
-fn a_broker_that_names_no_range_is_asked_in_version_zero() {
+fn api_versions_falls_back_to_version_zero_if_the_broker_sends_no_range() {
     let mut connection = connection();
     let mut refusal = versions(&[]);
     refusal.error_code = 35;
@@ -138,7 +138,7 @@ fn a_broker_that_names_no_range_is_asked_in_version_zero() {
 }
 
 #[test]
-fn a_range_that_leads_nowhere_ends_the_negotiation() {
+fn an_unusable_version_range_fails_the_negotiation() {
     // A retry is useless if the range has only newer versions, or ends at the version that was just rejected.
     for range in [(18, 5, 9), (18, 0, 4), (18, -3, -1)] {
         let mut connection = connection();
@@ -151,7 +151,7 @@ fn a_range_that_leads_nowhere_ends_the_negotiation() {
 }
 
 #[test]
-fn a_refused_software_name_is_left_out_once() {
+fn a_rejected_software_name_is_omitted_in_a_single_retry() {
     let mut connection = connection();
     let refusal = ApiVersionsResponse { error_code: 42, ..Default::default() };
     connection.received_bytes(1_001, &answer(0, 0, &refusal, 4));
@@ -161,7 +161,7 @@ fn a_refused_software_name_is_left_out_once() {
 }
 
 #[test]
-fn a_broker_that_is_silent_at_first_is_given_up() {
+fn the_negotiation_times_out_if_the_broker_does_not_respond() {
     let mut connection = connection();
     assert_eq!(connection.deadline_ms(), Some(11_000));
     connection.tick(10_999);
@@ -172,7 +172,7 @@ fn a_broker_that_is_silent_at_first_is_given_up() {
 }
 
 #[test]
-fn answers_find_their_callers_wherever_the_bytes_are_split() {
+fn responses_reach_their_callers_wherever_the_bytes_are_split() {
     let stream = [
         answer(0, 0, &usual(), 4),
         answer(1, 1, &cluster("first"), 0),
@@ -222,7 +222,7 @@ fn the_handshake_may_arrive_in_any_two_pieces() {
 }
 
 #[test]
-fn a_wrong_number_ends_the_connection_and_fails_everybody() {
+fn a_wrong_correlation_id_closes_the_connection_and_fails_all_requests() {
     let mut connection = ready();
     ask(&mut connection, 1);
     ask(&mut connection, 2);
@@ -240,7 +240,7 @@ fn a_wrong_number_ends_the_connection_and_fails_everybody() {
 }
 
 #[test]
-fn an_answer_nobody_asked_for_ends_the_connection() {
+fn an_unsolicited_response_closes_the_connection() {
     let mut connection = ready();
     connection.received_bytes(2_001, &answer(7, 1, &cluster("x"), 0));
     assert_eq!(closed_with(&mut connection), ConnectionError::Unasked { got: 7 });
@@ -264,7 +264,7 @@ fn a_frame_without_room_for_a_header_ends_the_connection() {
 }
 
 #[test]
-fn an_answer_over_the_cap_ends_the_connection_before_it_is_read() {
+fn an_oversized_response_closes_the_connection_before_it_is_read() {
     let config = ConnectionConfig { response_bytes_max: 1_000, ..Default::default() };
     let mut connection = Under::new(config, 1_000);
     connection.received_bytes(1_001, &answer(0, 0, &usual(), 4));
@@ -276,7 +276,7 @@ fn an_answer_over_the_cap_ends_the_connection_before_it_is_read() {
 }
 
 #[test]
-fn a_connection_that_nobody_uses_is_closed() {
+fn an_idle_connection_is_closed() {
     let mut connection = ready();
     let idle_ms = connection.deadline_ms().unwrap();
     assert_eq!(idle_ms, 1_001 + 9 * 60 * 1_000);
@@ -299,7 +299,7 @@ fn a_connection_that_nobody_uses_is_closed() {
 }
 
 #[test]
-fn an_overdue_answer_takes_the_connection_with_it() {
+fn an_overdue_response_closes_the_connection() {
     let mut connection = ready();
     ask(&mut connection, 1);
     let options = SendOptions { version: 0, timeout_ms: 50 };
@@ -336,7 +336,7 @@ fn a_version_that_one_side_does_not_know_is_not_sent() {
 }
 
 #[test]
-fn numbers_wrap_before_they_become_negative() {
+fn correlation_ids_wrap_before_they_become_negative() {
     let mut connection = ready();
     connection.next_correlation_id = i32::MAX;
     ask(&mut connection, 1);
@@ -345,7 +345,7 @@ fn numbers_wrap_before_they_become_negative() {
 }
 
 #[test]
-fn a_request_without_answer_takes_no_place() {
+fn a_request_without_a_response_does_not_count_as_in_flight() {
     let mut connection = ready();
     connection.send_unanswered(&DescribeClusterRequest::default(), 0).unwrap();
     ask(&mut connection, 1);
@@ -366,7 +366,7 @@ fn output_is_counted_until_it_is_taken() {
 }
 
 #[test]
-fn a_throttle_only_ever_grows() {
+fn a_later_throttle_never_shortens_an_earlier_one() {
     let mut connection = ready();
     connection.throttled(2_000, 500);
     connection.throttled(2_100, 10);
@@ -376,7 +376,7 @@ fn a_throttle_only_ever_grows() {
 proptest! {
     /// For any bytes from a peer, the connection delivers responses or closes. It never panics.
     #[test]
-    fn no_bytes_bring_it_down(
+    fn arbitrary_bytes_never_cause_a_panic(
         after_handshake in any::<bool>(),
         parts in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..64), 0..8),
     ) {

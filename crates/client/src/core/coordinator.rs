@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_names_a_broker_or_says_why_not() {
+    fn a_response_yields_a_coordinator_or_an_error_code() {
         let request = coordinator_requests(&groups(), 4).remove(0);
         let coordinator = |key: &'static str, error_code, port| Coordinator {
             key: Str::from_static(key),

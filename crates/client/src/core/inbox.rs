@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn lengths_are_bounded_at_the_edge() {
+    fn negative_lengths_and_lengths_above_the_limit_are_rejected() {
         let claim = |length: i32| {
             let mut inbox = Inbox::new(10);
             inbox.push(&length.to_be_bytes());
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claimed_length_reserves_little() {
+    fn a_huge_declared_length_reserves_little_memory() {
         let mut inbox = Inbox::new(1 << 30);
         inbox.push(&(1i32 << 30).to_be_bytes());
         assert_eq!(inbox.next_frame(), Ok(None));

@@ -112,7 +112,7 @@ fn lost(api: headwater_protocol::ApiKey) -> CallError {
 }
 
 #[test]
-fn keys_are_grouped_by_leader_and_settled_by_their_answers() {
+fn keys_are_grouped_by_leader_and_completed_by_their_responses() {
     let cluster = cluster(&[1, 2, 1]);
     let mut run = offsets(3);
     let (first, route, keys) = sent(&mut run, 0, &cluster);
@@ -139,7 +139,7 @@ fn nothing_is_sent_before_the_leaders_are_known() {
 }
 
 #[test]
-fn a_moved_leader_is_looked_up_and_only_its_partitions_asked_again() {
+fn a_moved_leader_is_looked_up_and_only_its_partitions_are_retried() {
     let before = cluster(&[1, 1]);
     let mut run = offsets(2);
     let (call, ..) = sent(&mut run, 0, &before);
@@ -157,7 +157,7 @@ fn a_moved_leader_is_looked_up_and_only_its_partitions_asked_again() {
 }
 
 #[test]
-fn a_lost_connection_is_tried_again_and_a_malformed_answer_is_not() {
+fn a_lost_connection_is_retried_but_a_malformed_response_is_not() {
     let cluster = cluster(&[1]);
     let mut run = offsets(1);
     let (call, ..) = sent(&mut run, 0, &cluster);
@@ -179,7 +179,7 @@ fn a_lost_connection_is_tried_again_and_a_malformed_answer_is_not() {
 }
 
 #[test]
-fn the_deadline_settles_everything_with_what_went_wrong_last() {
+fn the_deadline_fails_all_pending_keys_with_their_last_error() {
     let cluster = cluster(&[1, 2]);
     let mut run = offsets(2);
     let (first, ..) = sent(&mut run, 0, &cluster);
@@ -200,7 +200,7 @@ fn the_deadline_settles_everything_with_what_went_wrong_last() {
 }
 
 #[test]
-fn a_topic_nobody_knows_is_given_up_after_some_looks() {
+fn an_unknown_topic_fails_after_a_few_metadata_refreshes() {
     let nothing = cluster(&[]);
     let mut run = offsets(1);
     let mut now_ms = 0;
@@ -226,7 +226,7 @@ fn a_topic_nobody_knows_is_given_up_after_some_looks() {
 }
 
 #[test]
-fn attempts_are_bounded_apart_for_an_unreachable_cluster() {
+fn an_unreachable_cluster_has_its_own_attempt_limit() {
     let mut run = offsets(1);
     let unreachable = CallError::NoBootstrap { reasons: "refused".to_owned() };
     assert_eq!(run.poll(0, &Cluster::default()), topic_t());
@@ -237,7 +237,7 @@ fn attempts_are_bounded_apart_for_an_unreachable_cluster() {
 }
 
 #[test]
-fn a_broker_that_asks_for_patience_gets_it_and_one_that_is_away_does_not() {
+fn the_attempt_limit_applies_to_lost_connections_but_not_to_retriable_error_codes() {
     let cluster = cluster(&[1]);
     let policy = RunPolicy { attempts_max: 2, ..POLICY };
     let partitions = [(PartitionKey::new("t", 0), OffsetSpec::Latest)].into();
@@ -267,7 +267,7 @@ fn a_broker_that_asks_for_patience_gets_it_and_one_that_is_away_does_not() {
 }
 
 #[test]
-fn what_an_answer_leaves_out_is_reported() {
+fn a_key_that_the_response_omits_gets_an_error() {
     let cluster = cluster(&[1, 1]);
     let mut run = offsets(2);
     let (call, ..) = sent(&mut run, 0, &cluster);
@@ -310,7 +310,7 @@ fn created(code: i16, throttle_time_ms: i32) -> CreateTopicsResponse {
 }
 
 #[test]
-fn the_controller_is_looked_up_again_when_it_moved_and_obeyed_when_it_refuses() {
+fn controller_calls_retry_after_a_move_or_throttle_but_not_after_other_errors() {
     let cluster = cluster(&[]);
     let mut run = creation();
     let (call, route, _) = sent(&mut run, 0, &cluster);
@@ -336,7 +336,7 @@ proptest! {
     /// For any responses and connection failures, every key gets exactly one result by the deadline, and nothing is
     /// sent after it.
     #[test]
-    fn every_key_is_settled_in_time(
+    fn every_key_has_a_result_by_the_deadline(
         count in 1i32..20,
         leaders in prop::collection::vec(-1i32..4, 20),
         choices in prop::collection::vec((0usize..8, 0usize..4, 1u64..900), 1..60),
@@ -414,7 +414,7 @@ fn found(group: &str, outcome: Result<i32, i16>) -> FoundCoordinator {
 }
 
 #[test]
-fn a_group_is_asked_of_its_coordinator_and_of_the_new_one_after_it_moved() {
+fn a_group_request_goes_to_the_coordinator_and_follows_it_when_it_moves() {
     let mut run = offsets_of(&["g"]);
     let cluster = cluster(&[]);
     let wanted = Action::FindCoordinators(vec!["g".to_owned()]);
@@ -440,7 +440,7 @@ fn a_group_is_asked_of_its_coordinator_and_of_the_new_one_after_it_moved() {
 }
 
 #[test]
-fn a_group_that_may_not_be_asked_for_is_given_up_at_once_and_others_are_not() {
+fn an_unauthorized_group_fails_at_once_without_affecting_other_groups() {
     let mut run = offsets_of(&["mine", "theirs"]);
     let refused = ErrorCode::GroupAuthorizationFailed.code();
     let before = cluster(&[]).after_coordinators(vec![found("theirs", Err(refused))]);

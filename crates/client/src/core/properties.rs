@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn connections_are_treated_as_java_is_told_to() {
+    fn connection_settings_have_the_same_meaning_as_in_java() {
         let config: ClientConfig = "connections.max.idle.ms=240000\nreconnect.backoff.ms=7\n\
              reconnect.backoff.max.ms=70\nsocket.connection.setup.timeout.max.ms=99"
             .parse()
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_follow_each_other_as_in_java() {
+    fn dependent_settings_get_the_same_defaults_as_in_java() {
         let read = |text: &str| text.parse::<ClientConfig>();
         let even = read("reconnect.backoff.ms=5000").unwrap().reconnect_backoff;
         assert_eq!(even, BackoffPolicy { initial_ms: 5_000, max_ms: 5_000 });
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_is_taken_as_it_is() {
+    fn a_properties_file_is_parsed_and_errors_hide_secrets() {
         let config: ClientConfig = "retries=3\nbootstrap.servers: a:1,b:2\n".parse().unwrap();
         assert_eq!((config.attempts_max, config.bootstrap.len()), (4, 2));
         let error = "sasl.jaas.config=secret".parse::<ClientConfig>().unwrap_err();

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn advice_follows_the_code() {
+    fn the_error_code_determines_the_retry_decision() {
         assert_eq!(advice_for(ErrorCode::NotController.code()), Advice::RefreshAndAgain);
         assert_eq!(advice_for(ErrorCode::NotLeaderOrFollower.code()), Advice::RefreshAndAgain);
         assert_eq!(advice_for(ErrorCode::NotCoordinator.code()), Advice::RefreshAndAgain);

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn slips_and_names_of_librdkafka_are_understood() {
+    fn typos_and_librdkafka_names_get_a_suggestion() {
         let known = ["linger.ms", "delivery.timeout.ms"];
         assert_eq!(setting_meant("linger_msec", known), Some("linger.ms"));
         assert_eq!(setting_meant("message.timeout.ms", known), Some("delivery.timeout.ms"));

@@ -91,14 +91,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read() {
+    fn a_trace_context_round_trips() {
         let context = TraceContext { trace_id: [1; 16], parent_id: [0xf0; 8], flags: 0 };
         assert_eq!(parsed(&context.to_string()), Some(context));
         assert!(!context.is_sampled());
     }
 
     #[test]
-    fn a_later_version_may_say_more() {
+    fn a_later_version_may_have_more_fields() {
         let later = GOOD.replacen("00", "cc", 1);
         assert_eq!(parsed(&later), parsed(GOOD));
         assert_eq!(parsed(&format!("{later}-more")), parsed(GOOD));
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn everything_else_is_ignored() {
+    fn invalid_headers_are_ignored() {
         let zeros = "00000000000000000000000000000000";
         for bad in [
             String::new(),

@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_slow_lookup_outlasts_its_caller_and_stands_in_for_the_next_one() {
+    async fn a_slow_lookup_outlives_its_caller_and_is_the_fallback_for_the_next_one() {
         let name = watch::Sender::default();
         let end = hang(&name);
         begin(&name, || Ok(at(9)));

@@ -12,7 +12,7 @@ fn read<T: for<'a> Deserialize<'a>>(bytes: &[u8]) -> Result<T, String> {
 }
 
 #[test]
-fn numbers_are_those_of_java() {
+fn numbers_are_encoded_as_in_java() {
     assert_eq!(written(&258i16).unwrap(), [1, 2]);
     assert_eq!(written(&-2i32).unwrap(), [255, 255, 255, 254]);
     assert_eq!(written(&(1i64 << 33)).unwrap(), [0, 0, 0, 2, 0, 0, 0, 0]);
@@ -22,7 +22,7 @@ fn numbers_are_those_of_java() {
 }
 
 #[test]
-fn everything_is_read_again() {
+fn every_type_round_trips() {
     fn same<T: Serialize + for<'a> Deserialize<'a> + PartialEq + fmt::Debug>(value: T) {
         let bytes = written(&value);
         assert_eq!(T::deserialize(bytes.as_deref()).unwrap(), value);
@@ -43,7 +43,7 @@ fn everything_is_read_again() {
 }
 
 #[test]
-fn what_is_borrowed_is_not_copied() {
+fn borrowed_values_are_not_copied() {
     let text = "a text".to_owned();
     let bytes = text.serialize().unwrap();
     assert_eq!(bytes.as_bytes().unwrap().as_ptr(), text.as_ptr());
@@ -52,7 +52,7 @@ fn what_is_borrowed_is_not_copied() {
 }
 
 #[test]
-fn what_is_wrong_is_said() {
+fn errors_describe_the_invalid_input() {
     assert_eq!(read::<i64>(&[0; 9]).unwrap_err(), "8 bytes are expected, 9 are there");
     assert_eq!(read::<bool>(&[2]).unwrap_err(), "2 is neither 0 (false) nor 1 (true)");
     assert_eq!(read::<()>(b"x").unwrap_err(), "null is expected, 1 bytes are there");
@@ -64,7 +64,7 @@ fn what_is_wrong_is_said() {
 
 #[cfg(feature = "json")]
 #[test]
-fn json_says_where_it_goes_wrong() {
+fn a_json_error_gives_line_and_column() {
     let error = read::<Json<Vec<u8>>>(b"[1, 2, x]").unwrap_err();
     assert!(error.contains("line 1 column 8"), "{error}");
     assert_eq!(read::<Json<Vec<u8>>>(b"[1, 2]").unwrap(), Json(vec![1, 2]));

@@ -14,7 +14,7 @@ async fn describe(connection: &Connection) -> Result<DescribeClusterResponse, Ca
 }
 
 #[tokio::test(start_paused = true)]
-async fn requests_wait_for_one_renewal_also_if_its_caller_is_dropped() {
+async fn requests_wait_for_one_reauthentication_even_if_its_caller_is_dropped() {
     let seen = Arc::new(Mutex::new(String::new()));
     let noted = Arc::clone(&seen);
     let answer = move |asked: &Asked| {
@@ -56,7 +56,7 @@ async fn requests_wait_for_one_renewal_also_if_its_caller_is_dropped() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_broker_that_goes_away_in_a_login_has_refused_nothing() {
+async fn losing_the_broker_during_login_is_retriable() {
     for reply in [|_: &Asked| Reply::Close, |_: &Asked| Reply::Silence] {
         let security: Security = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\nsasl.username=a\nsasl.password=b".parse().unwrap();
         let security = security.over(Memory::default().with("one:1", broker(APIS, reply)));
@@ -67,7 +67,7 @@ async fn a_broker_that_goes_away_in_a_login_has_refused_nothing() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_throttle_time_of_any_answer_holds_the_next_request() {
+async fn the_throttle_time_of_any_response_delays_the_next_request() {
     let throttling = |asked: &Asked| {
         asked.answer(&DescribeClusterResponse { throttle_time_ms: 3_000, ..Default::default() })
     };

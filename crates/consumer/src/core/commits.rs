@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_while_one_is_under_way_goes_together_in_order() {
+    fn commits_made_while_one_is_in_flight_are_merged_in_order() {
         let mut commits = commits();
         let first = commits.push(offsets(&[(0, 1)])).unwrap();
         let identity = Identity::default();
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_too_early_is_sent_again_by_who_the_member_is_then() {
+    fn a_commit_rejected_during_a_rebalance_is_retried_with_the_new_epoch() {
         for code in [ErrorCode::StaleMemberEpoch, ErrorCode::RebalanceInProgress] {
             let mut commits = commits();
             commits.push(offsets(&[(0, 1)])).unwrap();
@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_was_thrown_out_is_told_so() {
+    fn a_commit_of_a_removed_member_fails_as_rebalanced() {
         let mut commits = commits();
         commits.push(offsets(&[(0, 1)])).unwrap();
         commits.next(0, &Identity::default()).unwrap();
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_is_not_committed_later() {
+    fn lost_partitions_are_not_committed_later() {
         let mut commits = commits();
         let first = commits.push(offsets(&[(0, 1)])).unwrap();
         commits.next(0, &Identity::default()).unwrap();
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_given_up_is_not_committed_later() {
+    fn revoked_partitions_are_not_committed_later() {
         let mut commits = commits();
         let first = commits.push(offsets(&[(0, 1)])).unwrap();
         commits.next(0, &Identity::default()).unwrap();
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_a_bound_and_a_need_for_a_group() {
+    fn commits_are_limited_in_number_and_need_a_group() {
         let mut commits = commits();
         for _ in 0..COMMITS_MAX {
             commits.push(offsets(&[(0, 1)])).unwrap();

@@ -149,7 +149,7 @@ fn a_fenced_member_joins_again_only_after_its_last_commit_has_ended() {
 }
 
 #[test]
-fn a_member_leaves_when_its_offsets_are_there() {
+fn a_member_leaves_only_after_its_commits_complete() {
     let mut world = member_with(&[0]);
     world.commit(5);
     world.commit(6);
@@ -162,7 +162,7 @@ fn a_member_leaves_when_its_offsets_are_there() {
 }
 
 #[test]
-fn a_member_that_gives_up_while_it_joins_leaves_once_the_coordinator_knows_it() {
+fn a_joining_member_leaves_only_after_its_first_heartbeat_completes() {
     let answer = || GroupAnswer::ConsumerHeartbeat(accepted(1, None));
     let lost = || CallError::NoBootstrap { reasons: String::new() };
     for (closes, outcome) in [(false, Ok(answer())), (true, Ok(answer())), (true, Err(lost()))] {
@@ -183,7 +183,7 @@ fn a_member_that_gives_up_while_it_joins_leaves_once_the_coordinator_knows_it() 
 }
 
 #[test]
-fn commits_that_go_on_do_not_keep_partitions_from_others() {
+fn later_commits_do_not_delay_a_revocation() {
     let mut world = member_with(&[0, 1]);
     world.commit(0);
     world.commit(1);
@@ -199,7 +199,7 @@ fn commits_that_go_on_do_not_keep_partitions_from_others() {
 }
 
 #[test]
-fn a_reading_ends_when_the_application_hears_that_the_partition_goes() {
+fn a_read_generation_ends_when_the_application_confirms_the_revocation() {
     let mut world = member_with(&[0, 1]);
     let before = [world.core.reading(&at(0)), world.core.reading(&at(1))];
     assert!(before.iter().all(Option::is_some));
@@ -214,7 +214,7 @@ fn a_reading_ends_when_the_application_hears_that_the_partition_goes() {
 }
 
 #[test]
-fn a_partition_that_was_lost_and_comes_back_is_another_reading() {
+fn a_lost_and_reassigned_partition_gets_a_new_read_generation() {
     let mut world = member_with(&[0]);
     let before = world.core.reading(&at(0));
     world.now_ms = 5_000;
@@ -238,7 +238,7 @@ fn a_commit_after_the_partitions_were_lost_is_refused() {
 }
 
 #[test]
-fn an_ack_of_an_earlier_membership_takes_no_offsets_back() {
+fn an_ack_from_an_earlier_membership_does_not_rewind_offsets() {
     let mut world = member_with(&[0]);
     assert_eq!(world.core.hold(&at(0), 3), None, "nobody knows yet where the group is");
     assert_eq!(world.core.hold(&at(1), 3), None, "it is another member's");
@@ -248,7 +248,7 @@ fn an_ack_of_an_earlier_membership_takes_no_offsets_back() {
 }
 
 #[test]
-fn whoever_was_thrown_out_commits_nothing_as_a_stranger() {
+fn a_removed_member_does_not_commit_as_a_non_member() {
     let mut world = member_with(&[0]);
     world.now_ms = 20_000;
     world.pump();

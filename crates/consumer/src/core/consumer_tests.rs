@@ -260,7 +260,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn each_record_comes_once_and_none_is_committed_before_it_is_done(
+    fn each_record_arrives_once_and_is_not_committed_before_it_is_processed(
         steps in prop::collection::vec((0..8u8, any::<usize>()), 1..400),
     ) {
         let mut world = World::new(settings());
@@ -299,7 +299,7 @@ proptest! {
 }
 
 #[test]
-fn a_cluster_that_was_never_there_is_told_of_soon() {
+fn a_cluster_that_never_responded_is_reported_soon() {
     let assign = |core: &mut Consumer| core.assign([(at(0), StartAt::Earliest)]);
     let subscribe = |core: &mut Consumer| {
         core.subscribe(0, Topics::Names(["t".into()].into())).unwrap();
@@ -323,7 +323,7 @@ fn a_cluster_that_was_never_there_is_told_of_soon() {
 }
 
 #[test]
-fn paused_partitions_keep_their_records_and_give_the_others_way() {
+fn paused_partitions_keep_their_records_and_do_not_block_others() {
     let mut world = World::new(settings());
     world.core.assign((0..PARTITIONS).map(|partition| (at(partition), StartAt::Offset(0))));
     world.pump();
@@ -390,7 +390,7 @@ fn a_fetch_that_failed_in_the_broker_is_tried_again() {
 }
 
 #[test]
-fn fetching_ahead_has_a_bound() {
+fn prefetching_is_bounded() {
     let prefetch_bytes = 4 * super::super::limits::FETCH_BYTES_MIN;
     let mut world = World::new(Settings { prefetch_bytes, ..settings() });
     world.core.assign([(at(0), StartAt::Offset(0))]);
@@ -422,7 +422,7 @@ fn fetching_ahead_has_a_bound() {
 }
 
 #[test]
-fn a_silent_application_loses_its_partitions_and_joins_again_when_it_comes() {
+fn a_stalled_application_loses_its_partitions_and_rejoins_at_the_next_poll() {
     use crate::core::GroupAnswer;
     use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatResponse;
     let mut world =
@@ -454,7 +454,7 @@ fn a_silent_application_loses_its_partitions_and_joins_again_when_it_comes() {
 }
 
 #[test]
-fn closing_commits_what_is_done_and_does_not_wait_for_ever() {
+fn closing_commits_processed_records_and_does_not_wait_forever() {
     let mut world = World::new(settings());
     world.core.assign([(at(0), StartAt::Offset(0))]);
     for _ in 0..5 {
@@ -482,7 +482,7 @@ fn closing_commits_what_is_done_and_does_not_wait_for_ever() {
 }
 
 #[test]
-fn a_member_that_is_refused_is_told_and_tries_again_when_the_application_does() {
+fn a_rejected_join_is_reported_and_retried_at_the_next_poll() {
     use crate::core::GroupAnswer;
     use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatResponse;
     let mut world = World::new(settings());
@@ -506,7 +506,7 @@ fn a_member_that_is_refused_is_told_and_tries_again_when_the_application_does() 
 }
 
 #[test]
-fn what_is_done_is_committed_when_the_application_turns_to_something_else() {
+fn processed_records_are_committed_on_assign_and_unsubscribe() {
     let assign = |core: &mut Consumer| core.assign([]);
     let unsubscribe = |core: &mut Consumer| core.unsubscribe();
     let turns: [&dyn Fn(&mut Consumer); 2] = [&assign, &unsubscribe];
@@ -529,7 +529,7 @@ fn what_is_done_is_committed_when_the_application_turns_to_something_else() {
 }
 
 #[test]
-fn who_is_told_to_read_nothing_does_not_wait_for_it() {
+fn polling_without_subscription_or_assignment_fails_at_once() {
     let mut world = World::new(settings());
     let reads_nothing = |world: &mut World| {
         matches!(world.core.take_next(), Next::Error(ConsumerError::NothingToRead))
@@ -548,7 +548,7 @@ fn who_is_told_to_read_nothing_does_not_wait_for_it() {
 }
 
 #[test]
-fn topics_that_cannot_be_read_are_told() {
+fn unreadable_topics_are_reported() {
     let said = |cluster: &Cluster, code: ErrorCode| {
         let name = Some(Str::from_static("u"));
         let topic = MetadataResponseTopic { name, error_code: code.code(), ..Default::default() };

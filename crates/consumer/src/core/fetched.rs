@@ -412,7 +412,7 @@ mod tests {
     }
 
     #[test]
-    fn aborted_transactions_are_passed_over_and_markers_always() {
+    fn markers_are_always_skipped_and_aborted_records_with_read_committed() {
         let batches = [
             batch(0, &["kept"], by_producer(1)),
             batch(1, &["aborted"], by_producer(2)),
@@ -429,7 +429,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_batch_stops_reading_in_front_of_it() {
+    fn reading_stops_before_a_corrupt_batch() {
         let good = batch(0, &["a"], BatchOptions::default());
         let mut bad = batch(1, &["b"], BatchOptions::default()).to_vec();
         *bad.last_mut().unwrap() ^= 1;
@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_front_of_a_damaged_length_is_read() {
+    fn records_before_a_corrupt_batch_length_are_read() {
         let good = [
             batch(0, &["a", "b"], BatchOptions::default()),
             batch(2, &["c"], BatchOptions::default()),
@@ -463,7 +463,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_that_cannot_be_read_stops_also_who_reads_one_by_one() {
+    fn a_corrupt_record_also_stops_the_single_record_path() {
         let good = batch(0, &["a", "b", "c", "d"], BatchOptions::default());
         // The third record claims to be longer than the batch, but the checksum is valid.
         let mut bytes = good.to_vec();
@@ -481,7 +481,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_of_before_kafka_0_11_are_read() {
+    fn legacy_messages_from_before_kafka_0_11_are_read() {
         let message = |offset: i64, value: &[u8]| {
             // Magic 1, no attributes, a timestamp, no key.
             let mut covered = vec![1, 0, 0, 0, 0, 0, 0, 0, 0, 9, 0xff, 0xff, 0xff, 0xff];
@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn half_a_batch_is_none() {
+    fn a_partial_batch_is_ignored() {
         let whole = batch(0, &["a"], BatchOptions::default());
         let source = TopicPartition::new("t", 0);
         let half = Fetched::new(source, 0, 0, whole.slice(..whole.len() - 1), None);

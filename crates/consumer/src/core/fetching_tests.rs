@@ -57,7 +57,7 @@ fn committable(world: &World) -> i64 {
 }
 
 #[test]
-fn a_log_that_is_cut_or_damaged_takes_nothing_from_the_application() {
+fn truncation_or_corruption_does_not_discard_fetched_records() {
     let refused = |code: ErrorCode| PartitionData { error_code: code.code(), ..Default::default() };
     let troubles: [&dyn Fn() -> PartitionData; 4] = [
         &|| refused(ErrorCode::OffsetOutOfRange),
@@ -107,7 +107,7 @@ fn a_log_that_is_cut_or_damaged_takes_nothing_from_the_application() {
 }
 
 #[test]
-fn what_passes_is_tried_again_and_can_be_asked_for_meanwhile() {
+fn a_transient_error_is_retried_and_listed_in_refused_partitions() {
     for code in [ErrorCode::KafkaStorageError, ErrorCode::UnknownServerError] {
         let mut world = World::new(settings());
         world.core.assign([(at(0), StartAt::Offset(0))]);
@@ -126,7 +126,7 @@ fn what_passes_is_tried_again_and_can_be_asked_for_meanwhile() {
 }
 
 #[test]
-fn damage_is_told_once_and_after_the_records_in_front_of_it() {
+fn corruption_is_reported_once_after_the_preceding_records() {
     let mut world = World::new(settings());
     world.core.assign([(at(0), StartAt::Offset(0))]);
     next_fetch(&mut world).unwrap();
@@ -148,7 +148,7 @@ fn damage_is_told_once_and_after_the_records_in_front_of_it() {
 }
 
 #[test]
-fn records_with_an_ack_are_not_committed_when_the_log_is_cut() {
+fn held_records_are_not_committed_when_the_log_is_truncated() {
     let mut world = World::new(settings());
     world.core.assign([(at(0), StartAt::Offset(0))]);
     next_fetch(&mut world).unwrap();
@@ -165,7 +165,7 @@ fn records_with_an_ack_are_not_committed_when_the_log_is_cut() {
 }
 
 #[test]
-fn what_applications_do_not_see_is_done_without_them() {
+fn control_records_count_as_processed_without_being_delivered() {
     let mut world = World::new(settings());
     world.core.assign([(at(0), StartAt::Offset(0))]);
     next_fetch(&mut world).unwrap();
@@ -181,7 +181,7 @@ fn what_applications_do_not_see_is_done_without_them() {
 }
 
 #[test]
-fn records_that_wait_for_nobody_do_not_keep_their_broker_from_being_asked() {
+fn undeliverable_buffered_records_do_not_block_fetching() {
     let prefetch_bytes = 4 * FETCH_BYTES_MIN;
     let mut world = World::new(Settings { prefetch_bytes, ..settings() });
     world.core.assign([0, 2].map(|partition| (at(partition), StartAt::Offset(0))));
@@ -201,7 +201,7 @@ fn records_that_wait_for_nobody_do_not_keep_their_broker_from_being_asked() {
 }
 
 #[test]
-fn paused_records_have_a_bound_and_come_again() {
+fn paused_records_beyond_the_limit_are_fetched_again() {
     let prefetch_bytes = 4 * FETCH_BYTES_MIN;
     let mut world = World::new(Settings { prefetch_bytes, ..settings() });
     world.core.assign([0, 2].map(|partition| (at(partition), StartAt::Offset(0))));
@@ -243,7 +243,7 @@ fn records_come_once_when_the_old_leader_still_answers() {
 }
 
 #[test]
-fn a_replica_that_the_metadata_does_not_know_is_asked_after_with_patience() {
+fn an_unknown_preferred_replica_triggers_a_refresh_and_a_backoff() {
     let mut world = World::new(Settings { rack: Some("r".to_owned()), ..settings() });
     world.core.assign([(at(0), StartAt::Offset(0))]);
     let go_to_replica = || PartitionData { preferred_read_replica: 3, ..Default::default() };
@@ -258,7 +258,7 @@ fn a_replica_that_the_metadata_does_not_know_is_asked_after_with_patience() {
 }
 
 #[test]
-fn work_that_was_given_up_is_told_and_comes_again() {
+fn an_abandoned_record_is_reported_and_delivered_again() {
     let mut world = World::new(Settings { auto_commit_ms: None, ..settings() });
     world.core.assign([(at(0), StartAt::Offset(0))]);
     while world.got.get(&0).is_none_or(|next| *next < 20) {

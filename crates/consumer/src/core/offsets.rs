@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_can_be_said_in_every_version() {
+    fn requests_encode_in_every_version() {
         let commit = CommitOffsets {
             group: "g".to_owned(),
             identity: Identity::default(),
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn both_shapes_of_the_answer_say_the_same() {
+    fn old_and_new_offset_fetch_responses_give_the_same_result() {
         for (offset, expected) in [(7, Some(7)), (-1, None)] {
             let name = Str::from_static("t");
             let old = OffsetFetchResponse {
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn what_the_group_is_refused_each_partition_is() {
+    fn a_group_level_error_applies_to_each_partition() {
         let group = OffsetFetchResponseGroup {
             group_id: Str::from_static("g"),
             error_code: ErrorCode::GroupAuthorizationFailed.code(),

@@ -120,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn what_goes_is_told_before_it_has_gone() {
+    fn a_revocation_is_reported_before_it_takes_effect() {
         let mut ownership = Ownership::default();
         assert_eq!(ownership.aim(set(&[0, 1])), None);
         assert_eq!(ownership.take_up(), (list(&[]), list(&[0, 1])));
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_on_the_way_is_lost_at_once() {
+    fn a_loss_replaces_a_queued_revocation() {
         let mut ownership = Ownership::default();
         ownership.aim(set(&[0, 1]));
         ownership.take_up();
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_lost_while_the_application_gives_it_up_is_told_all_the_same() {
+    fn a_loss_is_reported_even_while_the_application_handles_a_revocation() {
         let mut ownership = Ownership::default();
         ownership.aim(set(&[0, 1]));
         ownership.take_up();

@@ -428,7 +428,7 @@ mod tests {
     }
 
     #[test]
-    fn a_seek_makes_what_was_asked_before_count_no_more() {
+    fn a_seek_invalidates_earlier_lookups() {
         let mut positions = Positions::new(OffsetReset::Latest);
         positions.add(source(), StartAt::Earliest);
         let first = positions.lookups(0).unwrap();
@@ -442,7 +442,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_in_the_future_means_the_end() {
+    fn a_future_timestamp_starts_at_the_log_end() {
         let mut positions = Positions::new(OffsetReset::None);
         positions.add(source(), StartAt::Timestamp(5));
         let asked = positions.lookups(0).unwrap();
@@ -452,7 +452,7 @@ mod tests {
     }
 
     #[test]
-    fn an_age_is_counted_from_the_moment_of_the_question() {
+    fn a_duration_is_measured_from_the_time_of_the_lookup() {
         let hour = std::time::Duration::from_secs(3_600);
         let mut positions = Positions::new(OffsetReset::ByDuration(hour));
         positions.began_ms = 1_700_000_000_000;
@@ -465,7 +465,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_committed_offset_the_reset_policy_speaks() {
+    fn without_a_committed_offset_the_reset_policy_applies() {
         let nothing = || [(source().key(), Ok(None))].into();
         let mut positions = Positions::new(OffsetReset::Earliest);
         positions.add(source(), StartAt::Committed);
@@ -485,7 +485,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leader_that_is_older_than_the_position_is_doubted_for_a_while() {
+    fn out_of_range_from_a_stale_leader_delays_the_reset() {
         let mut positions = Positions::new(OffsetReset::Earliest);
         positions.add(source(), StartAt::Offset(0));
         let assigned = positions.get_mut(&source()).unwrap();

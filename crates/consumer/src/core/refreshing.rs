@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn wishes_go_together_and_wait_for_each_other() {
+    fn metadata_requests_are_merged_and_sent_one_at_a_time() {
         let mut refreshing = Refreshing::new(0, 1_000, Backoff::new(Default::default(), 1));
         refreshing.want(topics(&["a", "b"]));
         refreshing.want(topics(&["b", "c"]));
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn what_did_not_come_is_still_wanted_and_waited_for() {
+    fn a_failed_refresh_is_retried_and_the_member_keeps_waiting() {
         let mut refreshing = Refreshing::new(0, 1_000, Backoff::new(Default::default(), 1));
         refreshing.want_for_member(topics(&["a"]));
         assert_eq!(refreshing.next(0), Some(topics(&["a"])));
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_gets_old_once_in_a_while() {
+    fn the_periodic_refresh_is_due_once_per_interval() {
         let mut refreshing = Refreshing::new(0, 1_000, Backoff::new(Default::default(), 1));
         assert_eq!(refreshing.wait_ms(), Some(1_000));
         assert!(!refreshing.is_old(999));

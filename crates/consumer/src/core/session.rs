@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_names_what_changed() {
+    fn an_incremental_fetch_lists_only_changed_partitions() {
         let mut session = Session::default();
         let first = session.request(wishes(&[(0, 5), (1, 5), (2, 5)]));
         assert_eq!((first.session_id, first.session_epoch, named(&first)), (0, 0, vec![0, 1, 2]));
@@ -194,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_failure_everything_is_named_again() {
+    fn a_failure_is_followed_by_a_full_fetch() {
         for (code, id) in [
             (None, 77),
             (Some(ErrorCode::InvalidFetchSessionEpoch), 77),
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_broker_without_room_for_sessions_is_told_everything_each_time() {
+    fn without_a_session_every_fetch_is_full() {
         let mut session = Session::default();
         // The first partition rotates, because a response may have no room for the others.
         for order in [[0, 1, 2], [1, 2, 0], [2, 0, 1], [0, 1, 2]] {

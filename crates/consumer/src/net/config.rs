@@ -272,7 +272,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_said_of_a_group_counts_before_it_is_named_and_after() {
+    fn group_settings_apply_before_and_after_the_group_id_is_set() {
         let new = || ConsumerConfig::new("h:1").unwrap();
         let before = new().group_protocol(GroupProtocol::Classic).group("g");
         let after = new().group("g").group_protocol(GroupProtocol::Classic);

@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn what_only_one_protocol_knows_chooses_it() {
+    fn a_protocol_specific_config_selects_the_group_protocol() {
         let protocol = |name, value| {
             let config = read([("group.id", "g"), (name, value)]).unwrap();
             config.settings.group.unwrap().protocol
@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_never_done_cannot_be_asked_for() {
+    fn fixed_settings_reject_the_other_value() {
         for (name, always, never) in [
             ("allow.auto.create.topics", "false", "true"),
             ("exclude.internal.topics", "true", "false"),
@@ -268,7 +268,7 @@ mod tests {
     }
 
     #[test]
-    fn the_age_of_records_can_say_where_to_begin() {
+    fn auto_offset_reset_accepts_by_duration() {
         let reset = |value| {
             Ok::<_, ConfigError>(read([("auto.offset.reset", value)])?.settings.offset_reset)
         };
@@ -278,14 +278,14 @@ mod tests {
     }
 
     #[test]
-    fn interceptors_are_not_left_out_in_silence() {
+    fn interceptor_classes_are_rejected_rather_than_ignored() {
         assert!(read([("interceptor.classes", "")]).is_ok());
         let error = read([("interceptor.classes", "a.B")]).unwrap_err().to_string();
         assert!(error.contains("ConsumerConfig::interceptor"), "{error}");
     }
 
     #[test]
-    fn secrets_are_not_repeated() {
+    fn errors_do_not_reveal_secrets() {
         let error = read([("sasl.jaas.config", "password=x")]).unwrap_err().to_string();
         assert_eq!(
             error,
@@ -319,7 +319,7 @@ mod tests {
         socket.connection.setup.timeout.ms value.deserializer";
 
     #[test]
-    fn slips_are_named() {
+    fn errors_explain_wrong_names_and_values() {
         let error = |name: &str, value: &str| read([(name, value)]).unwrap_err().to_string();
         assert_eq!(
             error("auto.offset.rest", "earliest"),

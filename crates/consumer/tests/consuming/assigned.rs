@@ -42,7 +42,7 @@ async fn records_of_every_codec_come_in_order_and_once() {
 }
 
 #[tokio::test]
-async fn reading_begins_where_it_is_told_and_goes_elsewhere() {
+async fn reading_starts_at_the_assigned_offset_and_follows_seeks() {
     let broker = broker().await;
     let client = client(&broker.bootstrap());
     create(&client, "t", 2).await;
@@ -65,7 +65,7 @@ async fn reading_begins_where_it_is_told_and_goes_elsewhere() {
 }
 
 #[tokio::test]
-async fn of_records_taken_one_by_one_only_those_have_come_that_were_taken() {
+async fn poll_one_advances_the_position_only_past_returned_records() {
     let broker = broker().await;
     let client = client(&broker.bootstrap());
     create(&client, "t", 2).await;
@@ -92,7 +92,7 @@ async fn of_records_taken_one_by_one_only_those_have_come_that_were_taken() {
 }
 
 #[tokio::test]
-async fn what_is_there_is_read_and_what_comes_later_is_left() {
+async fn until_end_reads_existing_records_and_leaves_later_ones() {
     let broker = broker().await;
     let client = client(&broker.bootstrap());
     create(&client, "t", 3).await;
@@ -127,7 +127,7 @@ async fn what_is_there_is_read_and_what_comes_later_is_left() {
 }
 
 #[tokio::test]
-async fn what_the_application_works_on_is_not_committed_where_its_batch_reaches_past_the_end() {
+async fn a_batch_that_crosses_the_end_offset_is_not_committed_while_in_progress() {
     let broker = broker().await;
     let client = client(&broker.bootstrap());
     create(&client, "t", 1).await;
@@ -178,7 +178,7 @@ async fn without_a_reset_policy_the_application_decides() {
 }
 
 #[tokio::test]
-async fn a_topic_that_is_not_there_is_told() {
+async fn a_missing_topic_is_reported() {
     let broker = broker().await;
     let mut consumer = consumer(&broker.bootstrap());
     consumer.assign([(("nothing", 0), StartAt::Earliest)]);
@@ -200,7 +200,7 @@ async fn a_topic_that_is_not_there_is_told() {
 }
 
 #[tokio::test]
-async fn a_stream_commits_nothing_that_is_worked_on() {
+async fn a_stream_does_not_commit_records_in_progress() {
     let broker = broker().await;
     let client = client(&broker.bootstrap());
     create(&client, "t", 1).await;
@@ -237,7 +237,7 @@ async fn a_stream_commits_nothing_that_is_worked_on() {
 }
 
 #[tokio::test]
-async fn a_record_whose_task_has_panicked_comes_again() {
+async fn a_record_whose_task_panicked_is_redelivered() {
     let broker = broker().await;
     let client = client(&broker.bootstrap());
     create(&client, "t", 1).await;
@@ -276,7 +276,7 @@ async fn once<F: Future>(future: F) -> Option<F::Output> {
 }
 
 #[tokio::test]
-async fn polls_that_are_given_up_at_any_moment_lose_nothing() {
+async fn cancelled_polls_lose_no_records() {
     let broker = broker().await;
     let client = client(&broker.bootstrap());
     create(&client, "t", 1).await;
@@ -302,7 +302,7 @@ async fn polls_that_are_given_up_at_any_moment_lose_nothing() {
 }
 
 #[tokio::test]
-async fn a_broker_that_restarts_is_read_on_from() {
+async fn reading_continues_after_a_broker_restart() {
     let mut broker = TestBroker::start();
     let writer = client(broker.bootstrap());
     create(&writer, "t", 1).await;
@@ -316,7 +316,7 @@ async fn a_broker_that_restarts_is_read_on_from() {
 }
 
 #[tokio::test]
-async fn a_dropped_consumer_blocks_nobody() {
+async fn dropping_a_consumer_does_not_block() {
     let broker = broker().await;
     let mut consumer = consumer(&broker.bootstrap());
     consumer.assign([(("t", 0), StartAt::Latest)]);

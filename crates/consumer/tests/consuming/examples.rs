@@ -36,7 +36,7 @@ async fn committed(bootstrap: &str, group: &str, topic: &str, offset: i64) {
 }
 
 #[tokio::test]
-async fn a_group_reads_what_is_there() {
+async fn the_group_example_reads_and_commits_existing_records() {
     let broker = broker().await;
     let bootstrap = broker.bootstrap();
     let client = client(&bootstrap);
@@ -66,7 +66,7 @@ async fn logs_are_committed_once_they_are_counted() {
 }
 
 #[tokio::test]
-async fn logs_that_another_member_reads_on_are_committed_as_counted() {
+async fn counted_logs_are_committed_when_their_partition_is_revoked() {
     let broker = broker().await;
     let bootstrap = broker.bootstrap();
     let client = client(&bootstrap);

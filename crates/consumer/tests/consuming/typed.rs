@@ -6,7 +6,7 @@ use headwater_consumer::{Consumer, ConsumerConfig, Part, StartAt, TypedConsumer,
 use headwater_producer::{Producer, ProducerConfig, Record, TypedProducer};
 
 #[tokio::test]
-async fn a_record_of_another_format_is_told_and_stops_nobody() {
+async fn an_unreadable_record_is_reported_and_reading_continues() {
     let broker = broker().await;
     payments(&broker.bootstrap()).await;
     broker.shutdown().await.unwrap();
@@ -14,7 +14,7 @@ async fn a_record_of_another_format_is_told_and_stops_nobody() {
 
 #[tokio::test]
 #[ignore = "needs Apache Kafka"]
-async fn so_it_is_with_apache_kafka() {
+async fn an_unreadable_record_is_reported_with_apache_kafka() {
     let kafka = Kafka::start(1);
     payments(kafka.bootstrap()).await;
 }

@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_there_is_read() {
+    fn reads_return_only_stored_entries() {
         let entries = filled();
         assert_eq!((entries.first_index().unwrap(), entries.last_index().unwrap()), (5, 9));
         let read = |low, high, max| {
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn a_snapshot_is_wanted_where_the_one_that_is_there_does_not_help() {
+    fn a_new_snapshot_is_requested_if_the_member_cannot_use_the_current_one() {
         let mut entries = filled();
         let offered = |entries: &Entries, to| entries.snapshot(0, to).is_ok();
         assert!(

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_message_could_carry_is_refused() {
+    fn oversized_records_and_decisions_are_rejected() {
         let one = record("a", 100).encoded_len() + FRAME_BYTES;
         let limits = Limits { full_bytes: 200, record_bytes: one, decision_bytes: 3 * one };
         let split = |count, bytes| split_within(limits, vec![record("a", bytes); count]);

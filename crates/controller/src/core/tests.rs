@@ -265,7 +265,7 @@ fn a_leader_whose_process_is_gone_is_replaced_at_once() {
 }
 
 #[test]
-fn what_does_not_go_together_is_refused_and_not_an_abort() {
+fn an_inconsistent_state_is_rejected_without_an_abort() {
     let entry = |index, term| LogEntry {
         index,
         term,
@@ -484,7 +484,7 @@ fn a_leader_changes_no_voter_while_another_change_is_pending() {
 }
 
 #[test]
-fn who_was_away_too_long_gets_a_snapshot() {
+fn a_member_that_lags_too_far_gets_a_snapshot() {
     let mut quorum = Quorum::new();
     quorum.tick(40);
     let leader = quorum.leader().expect("a leader");

@@ -224,7 +224,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_node_is_seen_in_the_id_of_each_of_its_folders() {
+    fn the_raft_id_of_each_metadata_directory_contains_the_node_id() {
         for node in [0, 7, i32::MAX].map(BrokerId) {
             assert_eq!(node_of(raft_id_of(node)), node);
             let ids = [1, 2].map(|folder| raft_id_of_folder(node, Uuid([folder; 16])));
@@ -234,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn only_changes_that_the_library_can_take_are_read() {
+    fn only_changes_that_are_valid_for_the_library_are_decoded() {
         let change = |kind, member| {
             decode(&VoterChange { kind, member, ..Default::default() }.encode_to_vec())
         };

@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn a_former_member_outlasts_an_election_but_not_the_loss_of_its_majority() {
+    fn a_former_member_waits_out_an_election_but_stops_without_its_majority() {
         let (led, leaderless) = (report(1, 0, 3, Some(2)), report(1, 0, 3, None));
         let mut rivals = Rivals::default();
         assert_eq!(rivals.meet(&led, END, &survivor(), Came::AsAnswer), None);
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lone_survivor_gives_way_and_only_to_a_working_majority() {
+    fn a_survivor_stops_only_if_it_is_alone_and_the_former_majority_works() {
         let stops =
             |own, other| Rivals::default().meet(&own, END, &other, Came::AsAnswer).is_some();
         assert!(stops(survivor(), report(1, 0, 3, Some(2))));

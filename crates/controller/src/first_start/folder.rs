@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_folder_keeps_its_id_and_its_votes() {
+    fn a_metadata_directory_keeps_its_id_and_its_votes() {
         let disk = MemoryDisk::new();
         disk.create_folder(Path::new("/data")).unwrap();
         let disk = disk.crash(|_| Fate::Kept);
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interrupted_start_leaves_an_empty_folder() {
+    fn an_interrupted_start_leaves_an_empty_metadata_directory() {
         let disk = MemoryDisk::new();
         let folder = Path::new("/data/__cluster_metadata-0");
         disk.create_folder(Path::new("/data")).unwrap();

@@ -165,7 +165,7 @@ fn no_order_of_starts_and_replaced_disks_gives_two_clusters() {
 }
 
 #[test]
-fn without_a_replaced_disk_every_first_start_ends() {
+fn without_a_replaced_disk_every_first_start_completes() {
     for seed in 0..300 {
         let mut nodes = Nodes::new(1 + (seed % 5) as i32, seed);
         for _ in 0..seed % 100 {
@@ -202,7 +202,7 @@ fn a_node_names_the_voters_that_it_waits_for() {
 }
 
 #[test]
-fn a_record_is_read_as_it_was_or_not_at_all() {
+fn a_record_round_trips_or_is_rejected() {
     let disk = MemoryDisk::new();
     let folder = Path::new("/m");
     disk.create_folder(folder).unwrap();
@@ -228,7 +228,7 @@ fn a_record_is_read_as_it_was_or_not_at_all() {
 }
 
 #[test]
-fn a_voter_that_knows_more_is_no_obstacle() {
+fn a_voter_that_has_prepared_earlier_is_not_a_conflict() {
     let mut random = SplitMix64::new(1);
     let listed: BTreeSet<_> = (0..3).map(BrokerId).collect();
     let mut nodes: Vec<_> = listed
@@ -247,7 +247,7 @@ fn a_voter_that_knows_more_is_no_obstacle() {
 }
 
 #[test]
-fn a_new_folder_waits_until_the_quorum_has_taken_it_in() {
+fn a_new_metadata_directory_waits_until_the_quorum_admits_it() {
     let mut random = SplitMix64::new(1);
     let listed: BTreeSet<_> = (0..3).map(BrokerId).collect();
     let voters = listed.iter().map(|&node| Voter { node, folder: Uuid([node.0 as u8 + 1; 16]) });
@@ -317,7 +317,7 @@ fn numbered(folder: u8) -> FolderRecord {
 }
 
 #[test]
-fn a_node_says_what_is_wrong_at_each_address() {
+fn a_node_reports_the_problem_at_each_address() {
     let first = FirstVoters::At(["a", "b", "c", "d", "e", "f"].map(str::to_owned).into());
     let mut start = FirstStart::with_profile(BrokerId(1), first, numbered(1), Profile::default());
     for (address, node, folder) in [("a", 1, 1), ("b", 1, 2), ("c", 3, 3), ("d", 3, 4)] {
@@ -336,7 +336,7 @@ fn a_node_says_what_is_wrong_at_each_address() {
 }
 
 #[test]
-fn an_empty_folder_proposes_the_corrected_cluster_id() {
+fn an_empty_metadata_directory_proposes_the_corrected_cluster_id() {
     let profile = Profile { cluster_id: Some("corrected".to_owned()), ..Profile::default() };
     let start =
         FirstStart::with_profile(BrokerId(1), FirstVoters::Nodes([].into()), numbered(1), profile);

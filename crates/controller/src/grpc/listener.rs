@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn silent_strangers_keep_no_member_out_and_a_revoked_right_ends_its_connection() {
+    async fn idle_handshakes_block_no_member_and_a_revoked_permission_ends_the_connection() {
         let guard = Arc::new(OneByte::default());
         let (address, mut accepted, _refusals) = open(Some(guard.clone())).await;
         let mut strangers = Vec::new();

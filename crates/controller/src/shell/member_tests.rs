@@ -182,7 +182,7 @@ fn three_controllers_elect_a_leader_and_go_on_without_it() {
 }
 
 #[test]
-fn a_node_without_room_for_metadata_leaves_the_lead_to_others() {
+fn a_leader_with_a_full_metadata_disk_hands_over_leadership() {
     let mut quorum = Quorum::start();
     let (_, registered) = quorum.decide(&register());
     let CommandReply::BrokerRegistered { epoch } = registered else { panic!("{registered:?}") };

@@ -103,7 +103,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_the_refusal_of_an_address_that_has_accepted_means_death() {
+    async fn a_refused_connection_marks_a_broker_dead_only_if_the_address_accepted_before() {
         let [outside, inside] = [(); 2].map(|()| {
             let socket = tokio::net::TcpSocket::new_v4().unwrap();
             socket.bind(([127, 0, 0, 1], 0).into()).unwrap();

@@ -110,7 +110,7 @@ fn content(image: &Image) -> Vec<headwater_metadata::record::MetadataRecord> {
 }
 
 #[test]
-fn everything_is_there_again_after_a_stop_and_after_a_crash() {
+fn metadata_survives_a_clean_stop_and_a_crash() {
     let folder = tempfile::tempdir().unwrap();
     let running = start(options(folder.path()));
     assert_eq!(running.handle.image().cluster_id().map(|id| &**id), Some("first"));
@@ -142,7 +142,7 @@ fn everything_is_there_again_after_a_stop_and_after_a_crash() {
 }
 
 #[test]
-fn ten_thousand_topics_and_a_log_that_stays_short() {
+fn the_log_stays_short_with_ten_thousand_topics() {
     let folder = tempfile::tempdir().unwrap();
     let mut small = options(folder.path());
     small.snapshot_every = SnapshotEvery { entries: 100, bytes: u64::MAX };
@@ -183,7 +183,7 @@ fn ten_thousand_topics_and_a_log_that_stays_short() {
 }
 
 #[test]
-fn what_is_published_follows_on_from_one_another() {
+fn each_published_delta_continues_from_the_previous_image() {
     let folder = tempfile::tempdir().unwrap();
     let running = start(options(folder.path()));
     running.ask(register(0)).unwrap();
@@ -238,7 +238,7 @@ fn many_callers_share_the_thread() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_used_is_refused_at_start() {
+fn an_unusable_metadata_directory_is_rejected_at_start() {
     let folder = tempfile::tempdir().unwrap();
     let running = start(options(folder.path()));
     running.ask(register(0)).unwrap();
@@ -282,7 +282,7 @@ fn a_voter_of_a_larger_quorum_does_not_start_alone() {
 }
 
 #[test]
-fn a_full_disk_holds_commands_up_and_loses_none() {
+fn a_full_disk_delays_commands_and_loses_none() {
     let disk = MemoryDisk::new();
     let mut on_memory = options(Path::new("/data"));
     on_memory.disk = Arc::new(disk.clone());

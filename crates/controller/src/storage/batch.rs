@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_survive_the_batch() {
+    fn entries_round_trip_through_batches() {
         let entries = [
             entry(1, EntryKind::Metadata, b""),
             entry(2, EntryKind::Metadata, &[7; 300]),
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_entry_is_refused() {
+    fn a_batch_that_is_not_an_entry_is_rejected() {
         let good = encode(&entry(5, EntryKind::Metadata, b"hello"), 1_000).unwrap();
         let mut bad = good.bytes().to_vec();
         bad[70] ^= 0x10;

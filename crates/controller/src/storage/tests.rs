@@ -17,7 +17,7 @@ fn state(term: u64) -> HardState {
 }
 
 #[test]
-fn no_damaged_slot_takes_a_vote_along() {
+fn a_vote_survives_damage_to_either_slot() {
     let (disk, folder) = (MemoryDisk::new(), Path::new("/"));
     let (mut file, _) = HardStateFile::open(&disk, folder).unwrap();
     for term in 1..=2 {
@@ -34,7 +34,7 @@ fn no_damaged_slot_takes_a_vote_along() {
 }
 
 #[test]
-fn a_torn_slot_leaves_the_one_before() {
+fn a_torn_slot_falls_back_to_the_previous_one() {
     let state = |commit| HardState { commit, ..state(1) };
     let folder = tempfile::tempdir().unwrap();
     let disk = disk();
@@ -82,7 +82,7 @@ fn mark(index: u64) -> SnapshotMark {
 }
 
 #[test]
-fn a_snapshot_is_read_as_it_was_or_not_at_all() {
+fn a_snapshot_round_trips_and_any_damage_is_detected() {
     let folder = tempfile::tempdir().unwrap();
     let disk = disk();
     let image = image(9, 40);
@@ -124,7 +124,7 @@ fn indexes(opened: &Opened) -> Vec<u64> {
 }
 
 #[test]
-fn entries_and_state_are_found_again_also_after_a_crash() {
+fn entries_and_hard_state_survive_a_crash() {
     let folder = tempfile::tempdir().unwrap();
     let disk = disk();
     let open = || Storage::open(Arc::clone(&disk), folder.path(), 0).unwrap();
@@ -268,7 +268,7 @@ fn damage_loses_committed_entries_unless_a_snapshot_covers_it() {
 }
 
 #[test]
-fn a_torn_entry_behind_the_committed_ones_is_no_loss() {
+fn a_torn_entry_after_the_commit_index_is_not_data_loss() {
     let (disk, root) = (MemoryDisk::new(), Path::new("/metadata"));
     let open = || Storage::open(Arc::new(disk.clone()), root, 0).unwrap();
     let mut storage = open().storage;
@@ -285,7 +285,7 @@ fn a_torn_entry_behind_the_committed_ones_is_no_loss() {
 }
 
 #[test]
-fn damage_that_a_snapshot_covers_takes_no_acknowledged_entry_along() {
+fn damage_covered_by_a_snapshot_loses_no_acknowledged_entry() {
     let (disk, root) = (MemoryDisk::new(), Path::new("/metadata"));
     let open = || Storage::open(Arc::new(disk.clone()), root, 0).unwrap();
     // The stored commit index lags, and the damage is in entry 3.
@@ -324,7 +324,7 @@ fn only_a_snapshot_that_can_be_read_covers_damage() {
 }
 
 #[test]
-fn a_new_log_folder_survives_a_power_cut() {
+fn a_new_log_directory_survives_a_power_cut() {
     let disk = MemoryDisk::new();
     let open = |disk: &MemoryDisk| {
         Storage::open(Arc::new(disk.clone()), Path::new("/new/metadata"), 0).unwrap()
@@ -335,7 +335,7 @@ fn a_new_log_folder_survives_a_power_cut() {
 }
 
 #[test]
-fn a_lost_state_file_is_no_fresh_start() {
+fn a_missing_hard_state_file_is_not_treated_as_a_first_start() {
     let folder = tempfile::tempdir().unwrap();
     let disk = disk();
     let open = || Storage::open(Arc::clone(&disk), folder.path(), 0);
@@ -349,7 +349,7 @@ fn a_lost_state_file_is_no_fresh_start() {
 }
 
 #[test]
-fn the_log_restarts_behind_an_installed_snapshot() {
+fn the_log_restarts_after_an_installed_snapshot() {
     let folder = tempfile::tempdir().unwrap();
     let disk = disk();
     let open = || Storage::open(Arc::clone(&disk), folder.path(), 0).unwrap();
@@ -368,7 +368,7 @@ fn the_log_restarts_behind_an_installed_snapshot() {
 }
 
 #[test]
-fn a_folder_of_kafka_is_left_alone() {
+fn a_metadata_directory_of_kafka_is_rejected_and_left_unchanged() {
     let folder = tempfile::tempdir().unwrap();
     let metadata = folder.path().join("__cluster_metadata-0");
     std::fs::create_dir(&metadata).unwrap();
@@ -382,7 +382,7 @@ fn a_folder_of_kafka_is_left_alone() {
 }
 
 #[test]
-fn a_lost_segment_is_covered_by_a_snapshot_or_refused() {
+fn a_lost_segment_is_an_error_unless_a_snapshot_covers_it() {
     let (disk, root) = (MemoryDisk::new(), Path::new("/metadata"));
     let mut storage = Storage::open(Arc::new(disk.clone()), root, 0).unwrap().storage;
     for commit in [10, 20, 30] {

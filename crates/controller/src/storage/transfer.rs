@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_fit_or_are_refused() {
+    fn chunks_that_do_not_continue_the_snapshot_are_rejected() {
         let disk = Arc::new(MemoryDisk::new());
         disk.create_folder("/m".as_ref()).unwrap();
         let mark = SnapshotMark { index: 9, term: 1, voters: vec![1], learners: Vec::new() };

@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_expression_is_told_so() {
+    fn an_invalid_expression_is_rejected_with_a_reason() {
         for expression in ["[", "a)|(b", "*", r"(?=a)", r"\1", "a{2,1}"] {
             let error = TopicPattern::parse(expression).unwrap_err().to_string();
             assert!(error.starts_with(&format!("SubscribedTopicRegex `{expression}` is no ")));
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_giant_is_refused() {
+    fn an_oversized_expression_is_rejected() {
         assert!(TopicPattern::parse(&"a".repeat(4_000)).is_ok());
         assert!(TopicPattern::parse(&"a|".repeat(EXPRESSION_BYTES_MAX)).is_err());
         assert!(TopicPattern::parse("(a{100}){200}").is_err(), "not even a medium one");

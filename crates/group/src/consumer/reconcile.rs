@@ -211,14 +211,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_free_is_had_at_once() {
+    fn free_partitions_are_assigned_at_once() {
         let next = step(&stable(1, &[(0, 1)]), (2, &[0, 1]), None, &[0]);
         assert_eq!(next, stable(2, &[(0, 1), (1, 2)]));
         assert_eq!(step(&next, (2, &[0, 1]), None, &[0, 1]), next, "there is nothing more to do");
     }
 
     #[test]
-    fn a_member_gives_up_before_it_gets() {
+    fn a_member_revokes_before_it_gets_new_partitions() {
         let before = stable(1, &[(0, 1), (1, 1)]);
         let revoking = step(&before, (2, &[1, 2]), None, &[0, 1]);
         assert_eq!(revoking.state, MemberState::UnrevokedPartitions);
@@ -236,14 +236,14 @@ mod tests {
     }
 
     #[test]
-    fn what_a_member_gave_up_it_may_get_back() {
+    fn a_member_can_get_a_revoked_partition_back() {
         let revoking = step(&stable(1, &[(0, 1), (1, 1)]), (2, &[1]), None, &[0, 1]);
         let back = step(&revoking, (3, &[0, 1]), Some(&[1]), &[0, 1]);
         assert_eq!(back, CurrentAssignment { previous_epoch: 1, ..stable(3, &[(0, 3), (1, 1)]) });
     }
 
     #[test]
-    fn what_others_have_comes_later() {
+    fn a_partition_is_assigned_only_after_its_owner_releases_it() {
         let waiting = step(&stable(1, &[(0, 1)]), (2, &[0, 1, 2]), None, &[0, 1]);
         assert_eq!(waiting.state, MemberState::UnreleasedPartitions);
         assert_eq!((waiting.epoch, &waiting.assigned), (2, &owned(&[(0, 1), (2, 2)])));
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_that_is_not_subscribed_to_any_more_goes_before_there_is_a_target() {
+    fn an_unsubscribed_topic_is_revoked_before_the_next_target_assignment() {
         let before = stable(1, &[(0, 1)]);
         let mut goal = Goal {
             epoch: 1,
@@ -271,7 +271,7 @@ mod tests {
     }
 
     #[test]
-    fn states_keep_their_numbers() {
+    fn member_state_codes_round_trip() {
         for code in [0, 1, 2, 127] {
             assert_eq!(MemberState::from_code(code).code(), code);
         }

@@ -158,7 +158,7 @@ mod tests {
         }
 
         #[test]
-        fn any_subscriptions_are_covered_and_stay_as_they_are(
+        fn any_subscriptions_get_a_complete_and_stable_assignment(
             counts in vec(1..7_i32, 3),
             members in vec((btree_set(0_u8..3, 0..3), earlier()), 1..12),
         ) {

@@ -163,7 +163,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn tasks_are_even_complete_apart_and_sticky(
+        fn assignments_are_balanced_complete_and_sticky_with_copies_on_distinct_processes(
             processes in prop::collection::vec(0..4, 1..7),
             counts in prop::collection::vec((1..9, any::<bool>()), 1..4),
             standbys in 0..3_usize,

@@ -73,7 +73,7 @@ fn a_group_is_described_with_its_members() {
 }
 
 #[test]
-fn a_group_is_deleted_once_nobody_is_in_it() {
+fn only_an_empty_group_can_be_deleted() {
     let (mut coordinator, member) = Coordinator::with_one_member();
     coordinator.ask(committing("g", &member.member_id, 1, 5));
     assert_eq!(delete(&mut coordinator, "g"), ErrorCode::NonEmptyGroup);
@@ -86,7 +86,7 @@ fn a_group_is_deleted_once_nobody_is_in_it() {
 }
 
 #[test]
-fn a_deletion_that_cannot_be_written_leaves_the_group() {
+fn a_group_remains_if_its_deletion_cannot_be_written() {
     let (mut coordinator, member) = Coordinator::with_one_member();
     coordinator.ask(committing("g", &member.member_id, 1, 5));
     coordinator.pass(10_000);

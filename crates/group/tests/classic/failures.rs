@@ -45,7 +45,7 @@ fn error_of(response: Option<Response>) -> Option<ErrorCode> {
 }
 
 #[test]
-fn nobody_learns_of_anything_that_is_not_committed() {
+fn responses_never_expose_uncommitted_state() {
     let (mut coordinator, member) = Coordinator::with_one_member();
     coordinator.commits_at_once = false;
     let commit = coordinator.send(committing("g", &member.member_id, 1, 7));
@@ -63,7 +63,7 @@ fn nobody_learns_of_anything_that_is_not_committed() {
 }
 
 #[test]
-fn a_commit_that_cannot_be_written_was_never_made() {
+fn an_offset_commit_that_cannot_be_written_is_rolled_back() {
     let (mut coordinator, member) = Coordinator::with_one_member();
     coordinator.ask(committing("g", &member.member_id, 1, 7));
     coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
@@ -93,7 +93,7 @@ fn an_assignment_that_cannot_be_written_reaches_nobody_and_the_group_recovers() 
 }
 
 #[test]
-fn whoever_waits_is_sent_to_the_next_coordinator() {
+fn waiting_requests_get_not_coordinator_at_failover() {
     let (mut coordinator, member) = Coordinator::with_one_member();
     let (_, join) = coordinator.join_anew();
     coordinator.commits_at_once = false;
@@ -107,7 +107,7 @@ fn whoever_waits_is_sent_to_the_next_coordinator() {
 }
 
 #[test]
-fn a_member_that_died_with_the_coordinator_is_missed_by_the_next() {
+fn the_new_coordinator_expires_a_member_that_died_during_failover() {
     let (mut coordinator, member) = Coordinator::with_one_member();
     coordinator.fail_over(0);
     coordinator.pass(10_000);

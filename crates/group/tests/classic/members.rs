@@ -130,7 +130,7 @@ impl Coordinator {
 }
 
 #[test]
-fn two_members_share_what_the_leader_gives_them() {
+fn two_members_get_their_assignments_from_the_leader() {
     let mut coordinator = alone();
     coordinator.cluster.settings.group_initial_rebalance_delay_ms = 3_000;
     let (first, first_join) = coordinator.join_anew();
@@ -157,7 +157,7 @@ fn two_members_share_what_the_leader_gives_them() {
 }
 
 #[test]
-fn a_group_waits_a_little_longer_when_somebody_comes() {
+fn a_joining_member_extends_the_initial_rebalance_delay() {
     let mut coordinator = alone();
     coordinator.cluster.settings.group_initial_rebalance_delay_ms = 3_000;
     let (_, first) = coordinator.join_anew();
@@ -171,7 +171,7 @@ fn a_group_waits_a_little_longer_when_somebody_comes() {
 }
 
 #[test]
-fn old_clients_join_without_coming_twice() {
+fn old_clients_join_without_member_id_required() {
     let mut coordinator = alone();
     let request = JoinGroupRequest { rebalance_timeout_ms: -1, ..joining("") };
     let ticket = coordinator.send_at(0, Api::JoinGroup(request));
@@ -183,7 +183,7 @@ fn old_clients_join_without_coming_twice() {
 }
 
 #[test]
-fn the_protocol_is_one_that_all_know_and_most_like() {
+fn the_group_selects_the_most_preferred_protocol_that_all_members_support() {
     let mut coordinator = alone();
     coordinator.cluster.settings.group_initial_rebalance_delay_ms = 10;
     let liked = [["a", "b", "c"], ["b", "a", "d"], ["b", "a", "e"]];
@@ -207,7 +207,7 @@ fn the_protocol_is_one_that_all_know_and_most_like() {
 }
 
 #[test]
-fn a_newcomer_has_the_others_join_again() {
+fn a_new_member_makes_the_others_rejoin() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     let (second, second_join) = coordinator.join_anew();
     assert_eq!(coordinator.joined(second_join), None);
@@ -226,7 +226,7 @@ fn a_newcomer_has_the_others_join_again() {
 }
 
 #[test]
-fn who_does_not_join_again_in_time_is_out() {
+fn a_member_that_does_not_rejoin_in_time_is_removed() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     let (_, join) = coordinator.join_anew();
     for _ in 0..59 {
@@ -241,7 +241,7 @@ fn who_does_not_join_again_in_time_is_out() {
 }
 
 #[test]
-fn a_silent_member_is_missed_after_its_session_and_not_before() {
+fn a_silent_member_expires_exactly_at_its_session_timeout() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     coordinator.pass(9_999);
     assert_eq!(coordinator.beat(&leader.member_id, 1), ErrorCode::None);
@@ -252,7 +252,7 @@ fn a_silent_member_is_missed_after_its_session_and_not_before() {
 }
 
 #[test]
-fn a_member_that_joined_and_never_synced_is_out_after_the_rebalance_timeout() {
+fn a_member_that_never_syncs_is_removed_after_the_rebalance_timeout() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     let (idle, _) = coordinator.join_anew();
     let rejoin = coordinator.join(joining(&leader.member_id));
@@ -274,7 +274,7 @@ fn a_member_that_joined_and_never_synced_is_out_after_the_rebalance_timeout() {
 }
 
 #[test]
-fn a_lost_answer_is_given_again() {
+fn a_retried_join_or_sync_gets_the_same_response() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     let (second, _) = coordinator.join_anew();
     let rejoin = coordinator.join(joining(&leader.member_id));
@@ -291,7 +291,7 @@ fn a_lost_answer_is_given_again() {
 }
 
 #[test]
-fn of_two_requests_of_one_member_the_first_is_answered_too() {
+fn a_second_join_or_sync_fails_the_one_that_is_waiting() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     let (second, first_try) = coordinator.join_anew();
     let second_try = coordinator.join(joining(&second));
@@ -307,7 +307,7 @@ fn of_two_requests_of_one_member_the_first_is_answered_too() {
 }
 
 #[test]
-fn the_leader_may_ask_for_a_rebalance_and_a_follower_with_news() {
+fn a_rejoin_by_the_leader_or_with_new_metadata_starts_a_rebalance() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     let ticket = coordinator.join(joining(&leader.member_id));
     assert_eq!(coordinator.joined(ticket).expect("alone").generation_id, 2);
@@ -390,7 +390,7 @@ fn of_two_processes_with_one_instance_id_the_first_is_fenced() {
 }
 
 #[test]
-fn a_static_leader_that_comes_back_is_told_not_to_assign() {
+fn a_returning_static_leader_skips_the_assignment() {
     for (api_version, skips, leads) in [(9, true, true), (8, false, false)] {
         let mut coordinator = alone();
         let ticket = coordinator.join(joining_as("disk-1"));
@@ -428,7 +428,7 @@ fn static_members_stay_through_a_rebalance_without_joining_again() {
 }
 
 #[test]
-fn members_leave_one_by_one_or_are_shown_out() {
+fn leave_group_reports_a_result_for_each_member() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     let ticket = coordinator.join(joining_as("disk-1"));
     let rejoin = coordinator.join(joining(&leader.member_id));
@@ -453,7 +453,7 @@ fn members_leave_one_by_one_or_are_shown_out() {
 }
 
 #[test]
-fn nothing_is_kept_of_a_member_that_has_gone() {
+fn a_removed_member_leaves_no_state_in_memory() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     let asked = coordinator.join(joining(""));
     let given = coordinator.joined(asked).expect("an id").member_id;
@@ -472,7 +472,7 @@ fn nothing_is_kept_of_a_member_that_has_gone() {
 }
 
 #[test]
-fn an_id_that_is_not_used_in_time_holds_up_nobody() {
+fn an_unused_member_id_stops_delaying_the_rebalance_when_it_expires() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     let asked = coordinator.join(joining(""));
     assert!(coordinator.joined(asked).is_some());
@@ -483,7 +483,7 @@ fn an_id_that_is_not_used_in_time_holds_up_nobody() {
 }
 
 #[test]
-fn a_full_group_takes_nobody_and_says_so() {
+fn a_full_group_rejects_new_members() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     coordinator.cluster.settings.group_max_size = 1;
     let asked = coordinator.join(joining(""));
@@ -493,7 +493,7 @@ fn a_full_group_takes_nobody_and_says_so() {
 }
 
 #[test]
-fn a_group_that_is_too_large_by_now_shrinks_after_a_restart() {
+fn a_group_over_a_lowered_size_limit_shrinks_after_a_restart() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     let (second, _) = coordinator.join_anew();
     let rejoin = coordinator.join(joining(&leader.member_id));
@@ -512,7 +512,7 @@ fn a_group_that_is_too_large_by_now_shrinks_after_a_restart() {
 }
 
 #[test]
-fn requests_that_make_no_sense_are_refused_as_kafka_does() {
+fn invalid_requests_get_the_same_errors_as_in_kafka() {
     let mut coordinator = alone();
     let refused = |coordinator: &mut Coordinator, request| {
         let ticket = coordinator.join(request);
@@ -537,7 +537,7 @@ fn requests_that_make_no_sense_are_refused_as_kafka_does() {
 }
 
 #[test]
-fn a_static_member_that_died_while_it_waited_for_its_assignment_is_missed() {
+fn a_static_member_that_dies_while_waiting_for_its_assignment_expires() {
     let mut coordinator = alone();
     coordinator.cluster.settings.group_initial_rebalance_delay_ms = 10;
     let (_, join) = coordinator.join_anew();
@@ -582,7 +582,7 @@ fn thousands_join_at_once() {
 }
 
 #[test]
-fn a_group_is_there_once_somebody_has_asked_for_it() {
+fn the_first_join_request_creates_the_group_durably() {
     let mut coordinator = alone();
     let asked = coordinator.join(joining(""));
     assert!(coordinator.joined(asked).is_some());
@@ -616,7 +616,7 @@ fn newer_clients_must_name_the_protocol_when_they_sync() {
 }
 
 #[test]
-fn members_may_only_say_so_much() {
+fn the_protocols_and_metadata_of_a_member_are_limited() {
     let mut coordinator = alone();
     let mut refused = |protocols| {
         let ticket = coordinator.join(JoinGroupRequest { protocols, ..joining("") });
@@ -635,7 +635,7 @@ fn members_may_only_say_so_much() {
 }
 
 #[test]
-fn whoever_runs_the_broker_learns_why_nobody_reads() {
+fn rebalances_and_member_removals_are_reported_as_events() {
     let (mut coordinator, leader) = Coordinator::with_one_member();
     coordinator.events.clear();
     coordinator.join_anew();

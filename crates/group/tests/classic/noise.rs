@@ -125,7 +125,7 @@ impl Known {
 }
 
 #[test]
-fn nonsense_is_answered_once_and_harms_nobody() {
+fn random_requests_get_one_response_and_cause_no_panic() {
     for seed in 0..40 {
         let mut known = Known { random: Random::from_seed(seed), members: Vec::new() };
         let mut coordinator = Coordinator::new(Cluster::with(&[("orders", 3)]));

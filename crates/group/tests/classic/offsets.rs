@@ -125,7 +125,7 @@ fn a_commit_during_a_rebalance_counts_until_the_next_generation_begins() {
 }
 
 #[test]
-fn a_group_without_members_is_made_by_its_first_commit() {
+fn the_first_commit_creates_a_group_without_members() {
     let mut coordinator = alone();
     assert_eq!(committed(coordinator.ask(committing("s", "", 3, 5))), ErrorCode::GroupIdNotFound);
     assert_eq!(
@@ -140,7 +140,7 @@ fn a_group_without_members_is_made_by_its_first_commit() {
 }
 
 #[test]
-fn what_is_said_with_an_offset_has_a_limit_and_comes_back() {
+fn offset_metadata_has_a_size_limit_and_is_returned_by_fetch() {
     let mut coordinator = alone();
     let mut commit = |metadata: &str| {
         let request = commit_of("s", "", -1, 5, Uuid::ZERO, Some(metadata));
@@ -155,7 +155,7 @@ fn what_is_said_with_an_offset_has_a_limit_and_comes_back() {
 }
 
 #[test]
-fn an_offset_belongs_to_its_topic_and_not_to_the_name() {
+fn an_offset_belongs_to_a_topic_id_and_not_to_its_name() {
     let mut coordinator = alone();
     let (old, new) = (Uuid([1; 16]), Uuid([2; 16]));
     let request = commit_of("s", "", -1, 5, old, None);
@@ -170,7 +170,7 @@ fn an_offset_belongs_to_its_topic_and_not_to_the_name() {
 }
 
 #[test]
-fn all_offsets_are_told_with_the_topics_that_they_are_of() {
+fn fetching_all_offsets_matches_them_to_topics_by_id() {
     let mut coordinator = alone();
     coordinator.cluster.put_topic("orders", 1);
     let id = coordinator.cluster.id_of("orders");
@@ -194,7 +194,7 @@ fn all_offsets_are_told_with_the_topics_that_they_are_of() {
 }
 
 #[test]
-fn all_offsets_of_many_deleted_topics_go_in_batches_of_bearable_size() {
+fn offsets_of_a_deleted_topic_are_removed_in_bounded_batches() {
     let mut coordinator = alone();
     for group in 0..30 {
         let mut request = commit_of(&format!("s{group}"), "", -1, 5, Uuid::ZERO, None);
@@ -213,7 +213,7 @@ fn all_offsets_of_many_deleted_topics_go_in_batches_of_bearable_size() {
 }
 
 #[test]
-fn offsets_of_a_deleted_topic_go_also_when_the_log_refuses_that_at_first() {
+fn removing_offsets_of_a_deleted_topic_is_retried_after_a_failed_append() {
     let mut coordinator = alone();
     coordinator.ask(committing("s", "", -1, 5));
     coordinator.append_error = Some(ErrorCode::NotEnoughReplicas);
@@ -225,7 +225,7 @@ fn offsets_of_a_deleted_topic_go_also_when_the_log_refuses_that_at_first() {
 }
 
 #[test]
-fn offsets_of_a_group_without_members_grow_old() {
+fn offsets_of_a_group_without_members_expire() {
     let mut coordinator = alone();
     coordinator.ask(committing("s", "", -1, 5));
     coordinator.pass(6 * DAY_MS);
@@ -236,7 +236,7 @@ fn offsets_of_a_group_without_members_grow_old() {
 }
 
 #[test]
-fn offsets_of_members_grow_old_when_the_members_have_gone() {
+fn offset_retention_starts_when_the_group_becomes_empty() {
     let (mut coordinator, member) = Coordinator::with_one_member();
     coordinator.ask(committing("g", &member.member_id, 1, 5));
     // The member dies. Retention counts from then, not from the commit.
@@ -257,7 +257,7 @@ fn commit_many(coordinator: &mut Coordinator, group: &str, partitions: i32) {
 }
 
 #[test]
-fn offsets_under_giant_names_go_in_batches_that_the_log_takes() {
+fn offsets_with_huge_group_ids_are_removed_in_batches_that_fit_the_log() {
     let mut coordinator = alone();
     let giant = "g".repeat(30_000);
     for deletes in [false, true] {
@@ -276,7 +276,7 @@ fn offsets_under_giant_names_go_in_batches_that_the_log_takes() {
 }
 
 #[test]
-fn a_log_that_takes_nothing_is_not_asked_for_old_offsets_again_and_again() {
+fn offset_expiry_does_not_spin_while_appends_fail() {
     let mut coordinator = alone();
     commit_many(&mut coordinator, "large", 1_500);
     commit_many(&mut coordinator, "small", 1);
@@ -290,7 +290,7 @@ fn a_log_that_takes_nothing_is_not_asked_for_old_offsets_again_and_again() {
 }
 
 #[test]
-fn a_clients_own_retention_holds() {
+fn a_retention_time_from_the_client_is_honored() {
     let mut coordinator = alone();
     let mut request = commit_of("s", "", -1, 5, Uuid::ZERO, None);
     request.retention_time_ms = 1_000;
@@ -303,7 +303,7 @@ fn a_clients_own_retention_holds() {
 }
 
 #[test]
-fn offsets_are_deleted_unless_somebody_may_read_on() {
+fn offset_delete_is_rejected_while_the_group_may_subscribe_to_the_topic() {
     let (mut coordinator, member) = Coordinator::with_one_member();
     coordinator.ask(committing("g", &member.member_id, 1, 5));
     let delete = |coordinator: &mut Coordinator, group| match coordinator.ask(deleting(group)) {

@@ -329,7 +329,7 @@ impl History {
 }
 
 #[test]
-fn whatever_happens_partitions_have_one_owner_and_groups_settle() {
+fn partitions_have_one_owner_and_groups_settle_under_random_faults() {
     for seed in 0..150 {
         let outcome = std::panic::catch_unwind(|| History::run(seed));
         assert!(outcome.is_ok(), "seed {seed}");

@@ -33,7 +33,7 @@ fn decode(record: &LogRecord) -> Option<Record> {
 }
 
 #[test]
-fn what_kafka_writes_today_is_written_the_same() {
+fn current_kafka_records_are_encoded_to_the_same_bytes() {
     for record in records(REAL_LOG) {
         let read = decode(&record).expect("a record of ours");
         assert_eq!(read.encode().expect("written"), record, "{read:?}");
@@ -102,7 +102,7 @@ fn every_version_of_a_group_is_read() {
 }
 
 #[test]
-fn records_of_other_groups_are_left_alone_and_unknown_ones_reported() {
+fn share_group_records_are_ignored_and_unknown_records_are_errors() {
     let others = records(EVERY_RECORD).filter(|record| decode(record).is_none());
     assert_eq!(others.count(), 1, "of a share group");
     assert!(Record::decode(bytes("0063000167"), None).is_err(), "kind 99");
@@ -111,7 +111,7 @@ fn records_of_other_groups_are_left_alone_and_unknown_ones_reported() {
 }
 
 #[test]
-fn a_log_of_kafka_is_taken_over() {
+fn a_log_written_by_kafka_can_be_loaded() {
     let log = vec![records(REAL_LOG).collect()];
     let mut coordinator = Coordinator::with_log(Cluster::default(), log);
     let mut read = |group: &str| offset_of(Some(coordinator.ask(fetching(group))));
@@ -119,7 +119,7 @@ fn a_log_of_kafka_is_taken_over() {
 }
 
 #[test]
-fn damaged_records_cost_only_themselves() {
+fn the_loader_skips_only_the_damaged_records() {
     let mut all: Vec<LogRecord> = records(REAL_LOG).collect();
     let whole = all.len();
     for cut in 0..whole {
@@ -134,7 +134,7 @@ fn damaged_records_cost_only_themselves() {
 }
 
 #[test]
-fn records_that_lie_harm_only_what_they_are_about() {
+fn corrupted_record_values_affect_only_their_own_keys() {
     let all: Vec<LogRecord> = records(EVERY_RECORD).chain(records(REAL_LOG)).collect();
     for seed in 0..200 {
         let mut random = Random::from_seed(seed);

@@ -118,7 +118,7 @@ fn a_classic_member_gets_its_share() {
 }
 
 #[test]
-fn a_classic_member_gives_up_before_it_goes_on() {
+fn a_classic_member_revokes_before_its_epoch_advances() {
     let mut coordinator = mixed();
     let has = coordinator.sync(sync("old", 2)).unwrap();
     // The other member switches to a new topic, which bumps the group epoch.
@@ -142,7 +142,7 @@ fn a_classic_member_gives_up_before_it_goes_on() {
 }
 
 #[test]
-fn classic_members_are_told_what_is_wrong() {
+fn invalid_requests_of_classic_members_get_the_right_errors() {
     let mut coordinator = mixed();
     assert_eq!(coordinator.classic_heartbeat("old", 1), ErrorCode::IllegalGeneration);
     assert_eq!(coordinator.classic_heartbeat("who", 2), ErrorCode::UnknownMemberId);
@@ -170,7 +170,7 @@ fn classic_members_are_told_what_is_wrong() {
 }
 
 #[test]
-fn a_classic_member_must_do_as_it_is_told() {
+fn a_classic_member_that_does_not_sync_or_rejoin_in_time_is_removed() {
     let mut coordinator = mixed();
     let quick = JoinGroupRequest {
         rebalance_timeout_ms: 15_000,
@@ -196,7 +196,7 @@ fn a_classic_member_must_do_as_it_is_told() {
 }
 
 #[test]
-fn members_leave_by_either_road() {
+fn leave_group_removes_members_of_both_protocols() {
     let mut coordinator = mixed();
     coordinator.beat(joining("third", &["a"]));
     let identity = |member: &str| MemberIdentity { member_id: member.into(), ..Default::default() };

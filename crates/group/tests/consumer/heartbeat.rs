@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn the_first_member_has_everything_at_once() {
+fn the_first_member_gets_all_partitions_at_once() {
     let mut coordinator = coordinator(&[("a", 2)]);
     assert_eq!(coordinator.beat(joining("m1", &["a"])), (1, Some(partitions(&[("a", &[0, 1])]))));
     assert_eq!(coordinator.state(), "Stable");
@@ -18,7 +18,7 @@ fn the_first_member_has_everything_at_once() {
 }
 
 #[test]
-fn a_heartbeat_without_news_writes_nothing() {
+fn a_heartbeat_without_changes_writes_nothing() {
     let mut coordinator = coordinator(&[("a", 2)]);
     coordinator.beat(joining("m1", &["a"]));
     let writes = coordinator.writes();
@@ -27,7 +27,7 @@ fn a_heartbeat_without_news_writes_nothing() {
 }
 
 #[test]
-fn partitions_go_from_hand_to_hand() {
+fn a_partition_moves_only_after_its_owner_has_revoked_it() {
     let mut coordinator = coordinator(&[("a", 2)]);
     coordinator.beat(joining("m1", &["a"]));
     assert_eq!(coordinator.beat(joining("m2", &["a"])), (2, Some(Partitions::new())));
@@ -51,7 +51,7 @@ fn partitions_go_from_hand_to_hand() {
 }
 
 #[test]
-fn an_answer_may_be_lost() {
+fn a_member_recovers_from_a_lost_response() {
     let mut coordinator = coordinator(&[("a", 2)]);
     coordinator.beat(joining("m1", &["a"]));
     let all = partitions(&[("a", &[0, 1])]);
@@ -86,7 +86,7 @@ fn an_answer_may_be_lost() {
 }
 
 #[test]
-fn who_leaves_makes_room() {
+fn the_partitions_of_a_leaving_member_are_reassigned() {
     let mut coordinator = coordinator(&[("a", 2)]);
     coordinator.beat(joining("m1", &["a"]));
     coordinator.beat(joining("m2", &["a"]));
@@ -99,7 +99,7 @@ fn who_leaves_makes_room() {
 }
 
 #[test]
-fn who_is_silent_is_out() {
+fn a_member_is_removed_when_its_session_expires() {
     let mut coordinator = coordinator(&[("a", 2)]);
     coordinator.beat(joining("m1", &["a"]));
     coordinator.beat(joining("m2", &["a"]));
@@ -111,7 +111,7 @@ fn who_is_silent_is_out() {
 }
 
 #[test]
-fn any_number_of_silent_members_is_out() {
+fn many_expired_members_are_removed_in_batches_that_fit_the_log() {
     let mut coordinator = coordinator(&[("a", 1)]);
     for member in 0..100 {
         coordinator.beat(joining(&format!("{member}{}", "m".repeat(10_000)), &["a"]));
@@ -128,7 +128,7 @@ fn any_number_of_silent_members_is_out() {
 }
 
 #[test]
-fn hosts_are_spelled_as_in_java() {
+fn client_hosts_are_formatted_as_in_java() {
     let mut coordinator = coordinator(&[("a", 1)]);
     coordinator.host = std::net::IpAddr::V6(std::net::Ipv6Addr::LOCALHOST);
     coordinator.beat(joining("m1", &["a"]));
@@ -139,7 +139,7 @@ fn hosts_are_spelled_as_in_java() {
 }
 
 #[test]
-fn who_does_not_give_up_in_time_is_out() {
+fn a_member_that_does_not_revoke_in_time_is_removed() {
     let mut coordinator = coordinator(&[("a", 2)]);
     let quick =
         ConsumerGroupHeartbeatRequest { rebalance_timeout_ms: 10_000, ..joining("m1", &["a"]) };
@@ -154,7 +154,7 @@ fn who_does_not_give_up_in_time_is_out() {
 }
 
 #[test]
-fn a_group_has_settings_of_its_own() {
+fn group_configs_override_the_broker_settings() {
     let mut coordinator = coordinator(&[("a", 1)]);
     let settings = headwater_group::GroupSettings {
         consumer_session_timeout_ms: Some(50_000),
@@ -177,7 +177,7 @@ fn alive_as(member: &str, instance: &str, epoch: i32) -> ConsumerGroupHeartbeatR
 }
 
 #[test]
-fn a_static_member_comes_back_to_what_it_had() {
+fn a_returning_static_member_keeps_its_assignment() {
     let mut coordinator = coordinator(&[("a", 2)]);
     coordinator.beat(joining_as("m1", "one"));
     coordinator.beat(joining_as("m1", "one"));
@@ -196,7 +196,7 @@ fn a_static_member_comes_back_to_what_it_had() {
 }
 
 #[test]
-fn a_static_member_that_stays_away_is_out() {
+fn a_static_member_that_does_not_return_is_removed() {
     let mut coordinator = coordinator(&[("a", 1)]);
     coordinator.beat(joining_as("m1", "one"));
     coordinator.beat(alive_as("m1", "one", -2));
@@ -205,7 +205,7 @@ fn a_static_member_that_stays_away_is_out() {
 }
 
 #[test]
-fn what_makes_no_sense_is_refused_and_leaves_no_trace() {
+fn an_invalid_heartbeat_is_rejected_without_side_effects() {
     let mut coordinator = coordinator(&[("a", 1)]);
     let good = joining("m1", &["a"]);
     let owned = coordinator.owned(&[("a", &[0])]);
@@ -265,7 +265,7 @@ fn what_makes_no_sense_is_refused_and_leaves_no_trace() {
 }
 
 #[test]
-fn before_version_1_the_coordinator_names_members() {
+fn before_version_1_the_coordinator_generates_member_ids() {
     let mut coordinator = coordinator(&[("a", 1)]);
     let request = Api::ConsumerGroupHeartbeat(joining("", &["a"]));
     let Response::ConsumerGroupHeartbeat(answer) = coordinator.ask_at(0, request) else { panic!() };
@@ -275,7 +275,7 @@ fn before_version_1_the_coordinator_names_members() {
 }
 
 #[test]
-fn a_full_group_takes_nobody_else() {
+fn a_full_group_rejects_new_members() {
     let mut coordinator = coordinator(&[("a", 1)]);
     coordinator.cluster.settings.group_consumer_max_size = 1;
     coordinator.beat(joining("m1", &["a"]));
@@ -292,7 +292,7 @@ fn the_protocol_can_be_switched_off() {
 }
 
 #[test]
-fn most_members_choose_the_assignor() {
+fn the_group_uses_the_assignor_that_most_members_request() {
     let mut coordinator = coordinator(&[("a", 4)]);
     let range = |member| ConsumerGroupHeartbeatRequest {
         server_assignor: Some("range".into()),
@@ -310,7 +310,7 @@ fn most_members_choose_the_assignor() {
 }
 
 #[test]
-fn targets_keep_their_distance() {
+fn a_new_target_assignment_waits_for_the_assignment_interval() {
     let mut coordinator = Coordinator::new(Cluster::with(&[("a", 2)]));
     coordinator.beat(joining("m1", &["a"]));
     coordinator.pass(400);
@@ -346,7 +346,7 @@ fn a_write_that_fails_changes_nothing() {
 }
 
 #[test]
-fn the_next_coordinator_goes_on() {
+fn a_failover_keeps_the_group_and_restarts_the_sessions() {
     let mut coordinator = coordinator(&[("a", 2)]);
     coordinator.beat(joining("m1", &["a"]));
     coordinator.beat(joining("m2", &["a"]));

@@ -53,7 +53,7 @@ fn old(coordinator: &mut Coordinator) -> String {
 }
 
 #[test]
-fn the_first_new_member_takes_a_classic_group_along() {
+fn the_first_consumer_protocol_member_upgrades_a_classic_group() {
     for policy in [MigrationPolicy::Upgrade, MigrationPolicy::Bidirectional] {
         let mut coordinator = classic(policy);
         assert_eq!(coordinator.beat(joining("new", &["a"])), (2, Some(Partitions::new())));
@@ -73,7 +73,7 @@ fn the_first_new_member_takes_a_classic_group_along() {
 }
 
 #[test]
-fn a_group_stays_classic_where_it_must() {
+fn a_group_stays_classic_if_the_policy_forbids_upgrades() {
     for policy in [MigrationPolicy::Downgrade, MigrationPolicy::Disabled] {
         let mut coordinator = classic(policy);
         let writes = coordinator.writes();
@@ -83,7 +83,7 @@ fn a_group_stays_classic_where_it_must() {
 }
 
 #[test]
-fn an_empty_group_takes_the_protocol_of_who_comes() {
+fn an_empty_group_adopts_the_protocol_of_the_joining_member() {
     let mut coordinator = classic(MigrationPolicy::Disabled);
     coordinator.pass(20_000);
     assert_eq!(coordinator.beat(joining("new", &["a"])).1, Some(partitions(&[("a", &[0, 1])])));
@@ -102,7 +102,7 @@ fn an_empty_group_takes_the_protocol_of_who_comes() {
 }
 
 #[test]
-fn who_waits_in_a_classic_group_is_sent_to_the_new_one() {
+fn an_upgrade_makes_waiting_classic_members_rejoin() {
     let mut coordinator = classic(MigrationPolicy::Bidirectional);
     let id = coordinator.join(join("", &["a"], &Partitions::new())).member_id;
     let waiting = coordinator.send(Api::JoinGroup(join(&id, &["a"], &Partitions::new())));
@@ -114,7 +114,7 @@ fn who_waits_in_a_classic_group_is_sent_to_the_new_one() {
 }
 
 #[test]
-fn the_last_new_member_leaves_a_classic_group_behind() {
+fn a_group_is_downgraded_when_its_last_consumer_protocol_member_leaves() {
     for policy in [MigrationPolicy::Bidirectional, MigrationPolicy::Upgrade] {
         let mut coordinator = classic(policy);
         coordinator.beat(joining("new", &["a"]));
@@ -153,7 +153,7 @@ fn the_rebalance_after_a_downgrade_survives_a_new_coordinator_and_a_failed_write
 }
 
 #[test]
-fn a_static_member_takes_its_group_back() {
+fn a_static_member_that_returns_with_the_classic_protocol_downgrades_its_group() {
     let mut coordinator = coordinator(&[("a", 2)]);
     let instance_id = Some("one".into());
     let first = ConsumerGroupHeartbeatRequest { instance_id, ..joining("new", &["a"]) };

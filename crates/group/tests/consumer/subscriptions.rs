@@ -10,7 +10,7 @@ fn matching(member: &str, expression: &str) -> ConsumerGroupHeartbeatRequest {
 }
 
 #[test]
-fn a_topic_that_grows_is_shared_anew() {
+fn new_partitions_of_subscribed_topics_are_assigned() {
     let mut coordinator = coordinator(&[("a", 1)]);
     coordinator.beat(joining("m1", &["a", "b"]));
     coordinator.cluster.put_topic("a", 2);
@@ -26,7 +26,7 @@ fn a_topic_that_grows_is_shared_anew() {
 }
 
 #[test]
-fn a_topic_that_goes_is_given_up() {
+fn the_partitions_of_a_deleted_topic_are_revoked() {
     let mut coordinator = coordinator(&[("a", 1), ("b", 1)]);
     coordinator.beat(joining("m1", &["a", "b"]));
     coordinator.cluster.delete_topic("b");
@@ -41,7 +41,7 @@ fn a_topic_that_goes_is_given_up() {
 }
 
 #[test]
-fn a_topic_made_anew_is_another_one() {
+fn a_recreated_topic_is_treated_as_a_new_topic() {
     let mut coordinator = coordinator(&[("a", 1)]);
     coordinator.beat(joining("m1", &["a"]));
     coordinator.cluster.delete_topic("a");
@@ -54,7 +54,7 @@ fn a_topic_made_anew_is_another_one() {
 }
 
 #[test]
-fn expressions_find_topics_as_they_come() {
+fn regular_expressions_match_newly_created_topics() {
     let mut coordinator = coordinator(&[("orders", 1), ("orders-old", 1)]);
     let (epoch, has) = coordinator.beat(matching("m1", "orders|bills"));
     assert_eq!((epoch, has), (1, Some(partitions(&[("orders", &[0])]))));
@@ -69,7 +69,7 @@ fn expressions_find_topics_as_they_come() {
 }
 
 #[test]
-fn a_new_expression_does_not_wait() {
+fn a_new_expression_is_resolved_at_once() {
     let mut coordinator = coordinator(&[("a", 1), ("b", 1)]);
     coordinator.beat(matching("m1", "a"));
     assert_eq!(coordinator.beat(matching("m2", "b")).1, Some(partitions(&[("b", &[0])])));
@@ -83,7 +83,7 @@ fn a_new_expression_does_not_wait() {
 }
 
 #[test]
-fn expressions_that_nobody_needs_are_forgotten() {
+fn unused_expressions_are_deleted() {
     use headwater_group::Record;
     let mut coordinator = coordinator(&[("a", 1), ("b", 1)]);
     coordinator.beat(matching("m1", "a"));
@@ -97,7 +97,7 @@ fn expressions_that_nobody_needs_are_forgotten() {
 }
 
 #[test]
-fn topics_that_only_a_failed_write_has_noticed_are_noticed_again() {
+fn a_topic_change_is_detected_again_after_a_failed_write() {
     let mut coordinator = coordinator(&[("a", 1)]);
     coordinator.beat(joining("m1", &["a", "b"]));
     coordinator.cluster.put_topic("b", 1);
@@ -110,7 +110,7 @@ fn topics_that_only_a_failed_write_has_noticed_are_noticed_again() {
 }
 
 #[test]
-fn topics_that_match_and_only_a_failed_write_has_noticed_are_noticed_again() {
+fn a_new_regex_match_is_detected_again_after_a_failed_write() {
     let mut coordinator = coordinator(&[("a", 1)]);
     coordinator.beat(matching("m1", "a|b"));
     coordinator.cluster.put_topic("b", 1);
@@ -125,7 +125,7 @@ fn topics_that_match_and_only_a_failed_write_has_noticed_are_noticed_again() {
 }
 
 #[test]
-fn a_group_may_not_have_expressions_without_end() {
+fn the_number_of_expressions_per_group_is_limited() {
     let mut coordinator = coordinator(&[("a", 1)]);
     for number in 0..100 {
         coordinator.beat(matching(&format!("m{number}"), &format!("a{number}")));

@@ -65,7 +65,7 @@ fn listed(it: &mut Coordinator, types: &[&str], states: &[&str]) -> Vec<String> 
 }
 
 #[test]
-fn an_empty_share_group_does_not_give_way() {
+fn an_empty_share_group_is_not_replaced_by_another_kind_of_group() {
     let mut it = Coordinator::new();
     it.join("a", &["t"]);
     it.beat(alive("a", -1));
@@ -103,7 +103,7 @@ fn an_empty_share_group_does_not_give_way() {
 }
 
 #[test]
-fn offsets_take_an_id_even_in_an_open_transaction() {
+fn offsets_reserve_a_group_id_even_in_an_open_transaction() {
     for (producer, offset) in
         [(None, Ok(5)), (Some(ProducerId(1)), Err(ErrorCode::UnstableOffsetCommit))]
     {
@@ -135,7 +135,7 @@ fn all_kinds_are_listed_and_deleted_together() {
 }
 
 #[test]
-fn a_failed_commit_is_taken_back() {
+fn a_failed_commit_is_rolled_back() {
     let mut it = Coordinator::new();
     it.append_error = Some(ErrorCode::NotEnoughReplicas);
     assert_eq!(it.ask(committing("g")), committing("g").refuse(ErrorCode::CoordinatorNotAvailable));

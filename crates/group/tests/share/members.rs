@@ -43,7 +43,7 @@ fn records_have_the_layout_of_kafkas_schemas() {
 }
 
 #[test]
-fn a_new_member_waits_for_the_interval_but_for_no_revocation() {
+fn a_new_member_waits_for_the_assignment_interval_but_not_for_a_revocation() {
     let mut it = Coordinator::new();
     it.cluster.share.assignment_interval_ms = 1_000;
     let epoch = it.join("a", &["t"]);
@@ -64,7 +64,7 @@ fn a_member_loses_a_topic_as_soon_as_it_unsubscribes() {
 }
 
 #[test]
-fn a_refused_heartbeat_writes_nothing() {
+fn a_rejected_heartbeat_writes_nothing() {
     let mut it = Coordinator::new();
     it.cluster.share.max_size = 2;
     assert_eq!(code(it.beat(alive("a", 1)).error_code), ErrorCode::GroupIdNotFound);
@@ -91,7 +91,7 @@ fn a_refused_heartbeat_writes_nothing() {
 }
 
 #[test]
-fn a_member_that_missed_an_answer_gets_its_assignment_again() {
+fn a_member_that_missed_a_response_gets_its_assignment_again() {
     let mut it = Coordinator::new();
     assert_eq!(it.join("a", &["u"]), 3);
     let again = it.beat(alive("a", 2));
@@ -159,7 +159,7 @@ fn a_failed_initialization_is_repeated_and_holds_back_only_its_topic() {
 }
 
 #[test]
-fn a_lost_initialization_is_repeated_and_its_late_news_ignored() {
+fn a_timed_out_initialization_is_retried_and_its_late_result_ignored() {
     let mut it = Coordinator::new();
     it.beat(joining("a", &["u"]));
     let lost = it.changes.remove(0);
@@ -173,7 +173,7 @@ fn a_lost_initialization_is_repeated_and_its_late_news_ignored() {
 }
 
 #[test]
-fn a_new_coordinator_keeps_the_members_and_makes_sure_of_the_states() {
+fn a_new_coordinator_keeps_the_members_and_verifies_the_share_state() {
     let mut it = Coordinator::new();
     let epoch = it.join("a", &["u"]);
     let (before, written) = (it.describe(), it.log.len());
@@ -192,7 +192,7 @@ fn a_new_coordinator_keeps_the_members_and_makes_sure_of_the_states() {
 }
 
 #[test]
-fn a_failed_append_is_taken_back() {
+fn a_failed_append_is_rolled_back() {
     let mut it = Coordinator::new();
     it.append_error = Some(ErrorCode::NotEnoughReplicas);
     assert_eq!(code(it.beat(joining("a", &["u"])).error_code), ErrorCode::CoordinatorNotAvailable);

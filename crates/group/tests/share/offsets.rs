@@ -183,7 +183,7 @@ fn a_reset_finishes_an_interrupted_deletion_so_that_it_is_not_lost() {
 }
 
 #[test]
-fn a_group_is_deleted_after_its_states() {
+fn a_group_is_deleted_only_after_its_share_state() {
     let mut it = emptied();
     let ticket = it.send(deleting(&["none", "g"]));
     it.end_change(&["t"]);

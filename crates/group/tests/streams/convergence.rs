@@ -65,7 +65,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn tasks_stay_apart_and_settle(steps in prop::collection::vec(step(), 0..80)) {
+    fn no_task_is_active_twice_and_the_group_settles(steps in prop::collection::vec(step(), 0..80)) {
         let mut group = coordinator(&[("in", TASKS), ("store", TASKS)]);
         group.cluster.streams.standby_replicas = 1;
         let mut members = vec![Member::default(); NAMES.len()];

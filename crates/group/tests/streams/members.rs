@@ -57,7 +57,7 @@ fn a_task_moves_after_its_member_has_revoked_it() {
 }
 
 #[test]
-fn a_member_that_is_silent_or_keeps_a_task_is_removed_also_after_a_move() {
+fn a_member_that_is_silent_or_does_not_revoke_is_removed_even_after_a_failover() {
     let (mut group, first) = group_of_one();
     group.beat(joining("b"));
     group.beat(alive("a", first));
@@ -98,7 +98,7 @@ fn the_threads_of_an_instance_share_its_endpoint() {
 }
 
 #[test]
-fn a_shutdown_reaches_all_members_and_ends_with_the_last() {
+fn a_shutdown_request_reaches_all_members_and_ends_when_the_group_is_empty() {
     let (mut group, epoch) = group_of_one();
     group.beat(joining("b"));
     group.beat(Beat { shutdown_application: true, ..alive("b", -1) });
@@ -121,7 +121,7 @@ fn a_deleted_group_leaves_nothing() {
 }
 
 #[test]
-fn wrong_heartbeats_are_refused() {
+fn invalid_heartbeats_are_rejected() {
     let (mut group, epoch) = group_of_one();
     group.cluster.streams.max_size = 1;
     for (request, error) in [

@@ -58,7 +58,7 @@ fn a_group_is_not_ready_until_its_topics_fit() {
 }
 
 #[test]
-fn a_repartition_topic_with_a_number_of_its_own_must_fit_its_join() {
+fn a_fixed_partition_count_of_a_repartition_topic_must_match_its_copartition_group() {
     let mut subtopologies = join();
     subtopologies[1].repartition_source_topics[0].partitions = 2;
     let answer =
@@ -71,7 +71,7 @@ fn a_repartition_topic_with_a_number_of_its_own_must_fit_its_join() {
 }
 
 #[test]
-fn broken_topologies_are_refused_and_leave_no_group() {
+fn invalid_topologies_are_rejected_and_create_no_group() {
     let mut group = coordinator(&[("in", 3), ("left", 60_000)]);
     let unwritten =
         Subtopology { repartition_source_topics: vec![internal("keyed")], ..counting() };

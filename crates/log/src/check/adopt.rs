@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_folders_that_were_moved_aside() {
+    fn names_of_directories_that_were_moved_aside_are_parsed() {
         let orders = Some(("orders.eu".to_owned(), PartitionIndex(3)));
         assert_eq!(partition_name("orders.eu-3"), orders);
         assert_eq!(partition_name("orders.eu-3.0123-stray"), orders);

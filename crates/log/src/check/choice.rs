@@ -176,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn copies_are_told_from_what_belongs_together() {
+    fn misplaced_copies_are_not_chosen() {
         assert_eq!(chosen(&[0, 2, 4, 10]), [0, 2, 4, 10], "a gap is none");
         assert_eq!(chosen(&[20, 22, 4, 6, 8, 20, 22]), [4, 6, 8, 20, 22]);
         assert_eq!(chosen(&[0, 0, 2, 2, 4]).len(), 3);
@@ -197,7 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_that_overlap_the_copy_is_left_out() {
+    fn of_two_overlapping_batches_the_copy_is_left_out() {
         // A copy of the fourth batch has overwritten the second, and ends inside the third.
         let all = vec![place(0, 1), place(110, 4), place(200, 3), place(300, 4), place(400, 5)];
         let chosen = Chosen::of(all);
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn the_next_one_is_found_by_position() {
+    fn the_next_batch_is_found_by_position() {
         let chosen = Chosen::of((0..5).map(|n| place(n * 100, n as i64)).collect());
         assert_eq!(chosen.behind(0).unwrap().base, 0);
         assert_eq!(chosen.behind(101).unwrap().base, 2);
@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn an_epoch_that_those_behind_take_back_is_wrong() {
+    fn an_epoch_above_those_of_the_following_batches_is_wrong() {
         assert!(!is_out_of_order(5, &[]), "nothing speaks against it");
         assert!(!is_out_of_order(5, &[5, 6]));
         assert!(is_out_of_order(5, &[0]));

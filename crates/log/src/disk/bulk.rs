@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_is_read() {
+    fn bulk_writes_and_reads_round_trip() {
         let folder = tempfile::tempdir().unwrap();
         let real = RealDisk::start(DiskOptions::default()).unwrap();
         let disks: [(&dyn Disk, _); 2] =
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_that_is_looked_at_is_left_alone() {
+    fn a_buffer_that_is_still_referenced_is_not_reused() {
         let disk = MemoryDisk::new();
         let file = disk.open("/f".as_ref(), OpenMode::Create).unwrap();
         file.write_at(&[&[1; 4096], &[2; 4096]], 0).unwrap();

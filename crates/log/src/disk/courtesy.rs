@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn who_syncs_meets_small_parts_until_it_was_long_ago() {
+    fn bulk_io_uses_small_parts_for_a_while_after_a_sync() {
         let folder = tempfile::tempdir().unwrap();
         let (disk, synced) = file(&folder);
         let other = disk.open(&folder.path().join("other"), OpenMode::Create).unwrap();
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_counts_as_long_as_it_takes() {
+    fn throttling_lasts_while_a_sync_is_in_flight() {
         let (syncs, pace) = (Syncs::default(), Pace::default());
         assert!(!pace.yields(syncs.count()));
         syncs.note(|| {
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_to_an_end_early_says_so() {
+    fn a_short_transfer_ends_the_run() {
         let folder = tempfile::tempdir().unwrap();
         let (_disk, file) = file(&folder);
         file.sync().unwrap();

@@ -54,7 +54,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_lock_of_another_program_is_in_the_way() {
+    fn only_a_lock_of_another_program_blocks_the_broker() {
         assert_eq!((held(false, 0), held(true, 0)), (Ok(FLOCK | RECORD), Ok(FLOCK)));
         for foreign in [FLOCK, RECORD, FLOCK | RECORD] {
             assert_eq!([held(false, foreign), held(true, foreign)], [Err(Errno::WOULDBLOCK); 2]);

@@ -70,7 +70,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_full_queue_refuses_and_a_closed_one_gives_its_rest() {
+    fn a_full_queue_rejects_tasks_and_a_closed_one_drains() {
         let queue = TaskQueue::new(2);
         let taken = [1, 2, 3].map(|token| queue.push(token, DiskTask::Unlink("f".into())).is_ok());
         assert_eq!(taken, [true, true, false]);

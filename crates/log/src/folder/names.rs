@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn folder_names_are_told_apart() {
+    fn directory_names_are_classified() {
         let partition = |topic: &str, partition| FolderName::Partition {
             topic: topic.to_owned(),
             partition: PartitionIndex(partition),

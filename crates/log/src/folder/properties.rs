@@ -82,7 +82,7 @@ mod tests {
                          cluster.id=kafka-cluster-0\n";
 
     #[test]
-    fn a_file_of_kafka_is_read_and_ours_reads_back() {
+    fn kafkas_meta_properties_parse_and_round_trip() {
         let properties = MetaProperties::parse(KAFKA).unwrap();
         assert_eq!(properties.node, BrokerId(1));
         assert_eq!(properties.cluster_id.as_deref(), Some("kafka-cluster-0"));
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_newer_or_makes_no_sense_is_refused() {
+    fn newer_or_malformed_meta_properties_are_rejected() {
         for (text, problem) in [
             ("node.id=1\nversion=2\n", "newer"),
             ("node.id=1\n", "no version"),

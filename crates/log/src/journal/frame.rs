@@ -364,7 +364,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_is_read_back() {
+    fn frames_round_trip() {
         let bytes = file_bytes(6);
         let frames = read_all(&bytes).unwrap();
         assert_eq!(frames.iter().map(|frame| frame.fact).collect::<Vec<_>>(), facts());
@@ -375,7 +375,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_ends_the_frames_before_it() {
+    fn reading_stops_before_any_flipped_bit() {
         let bytes = file_bytes(6);
         let whole = read_all(&bytes).unwrap();
         for bit in 0..bytes.len() * 8 {
@@ -387,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_of_an_earlier_use_are_none() {
+    fn frames_from_an_earlier_use_of_the_file_are_invalid() {
         let mut bytes = file_bytes(6);
         bytes.splice(..HEADER_BYTES, header(3, 7));
         assert_eq!(read_all(&bytes), Some(vec![]));

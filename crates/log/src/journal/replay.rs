@@ -485,7 +485,7 @@ mod tests {
 
     /// A walk over all extents for each frame would take hours here.
     #[test]
-    fn a_cut_looks_only_at_the_last_of_very_many_extents() {
+    fn a_truncation_checks_only_the_last_of_very_many_extents() {
         let mut segments = Segments::default();
         for position in (0..10_000_000).step_by(10) {
             segments.add(0, Extent { position, file: Half::First, at: 0, bytes: 10 });

@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_epoch_displaces_what_contradicts_it() {
+    fn a_new_epoch_replaces_conflicting_entries() {
         let mut cache = cache(&[(2, 10), (4, 20)]);
         assert!(!cache.assign(4, 25));
         assert!(cache.assign(3, 15));

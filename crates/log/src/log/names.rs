@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_told_apart() {
+    fn file_names_are_classified() {
         let live = |base, kind| Name::Live { base, kind };
         assert_eq!(Name::parse("00000000000000000042.log"), live(42, FileKind::Log));
         assert_eq!(Name::parse("00000000000000000042.timeindex"), live(42, FileKind::TimeIndex));

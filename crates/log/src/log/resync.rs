@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_within_a_record_is_passed_by() {
+    fn a_batch_nested_in_a_record_is_skipped() {
         let nested = [batch(5, b"a"), batch(6, b"b")].concat();
         let damaged = batch(0, &nested);
         let next = damaged.len() as u64;
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn where_nothing_follows_the_segment_is_over() {
+    fn the_search_returns_the_segment_end_if_no_batch_follows() {
         let mut bytes = [batch(0, b"a"), batch(1, b"b")].concat();
         let size = bytes.len() as u64;
         bytes[size as usize / 2..].fill(0);

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_survive_their_bytes() {
+    fn time_index_entries_round_trip() {
         let mut index = TimeIndex::default();
         for (timestamp, relative) in [(0, 0), (5, 3), (5, 4), (4, 5), (i64::MAX, u32::MAX)] {
             index.push_if_later(Entry { timestamp, relative });

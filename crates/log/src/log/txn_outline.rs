@@ -66,7 +66,7 @@ mod tests {
     use headwater_types::ProducerId;
 
     #[test]
-    fn ten_times_the_aborts_take_the_same_blocks_also_beside_a_long_transaction() {
+    fn the_blocks_read_do_not_grow_with_the_aborts_even_beside_a_long_transaction() {
         let entry = |first, last| AbortedTransaction {
             producer: ProducerId(first),
             first: Offset(first),

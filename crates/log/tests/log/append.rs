@@ -6,7 +6,7 @@ use headwater_protocol::records::Codec;
 use headwater_types::*;
 
 #[test]
-fn offsets_are_given_and_bytes_come_back() {
+fn appends_assign_offsets_and_reads_return_the_same_bytes() {
     let (disk, mut log) = new_log(small());
     assert!(disk.list(&folder()).is_err(), "no files before the first append");
     let first = append(&mut log, &records(3, 10)).unwrap();
@@ -64,7 +64,7 @@ fn the_newest_small_batches_come_from_memory_and_large_ones_from_the_file() {
 }
 
 #[test]
-fn each_rule_has_its_error() {
+fn each_validation_rule_has_its_own_error_code() {
     let config = LogConfig {
         max_message_bytes: 500,
         segment_bytes: 450,
@@ -99,7 +99,7 @@ fn each_rule_has_its_error() {
 }
 
 #[test]
-fn append_time_is_stamped_with_a_right_checksum() {
+fn log_append_time_is_set_with_a_valid_checksum() {
     let config = LogConfig { timestamp_type: TimestampType::LogAppendTime, ..small() };
     let (_disk, mut log) = new_log(config);
     let spec = Spec { records: vec![(5, 10), (6, 20)], ..Spec::default() };
@@ -134,7 +134,7 @@ fn a_follower_keeps_offsets_and_epochs() {
 }
 
 #[test]
-fn offsets_too_far_apart_for_one_segment_are_not_in_one() {
+fn the_segment_rolls_when_a_relative_offset_would_overflow() {
     let (disk, mut log) = new_log(small());
     let far = i64::from(i32::MAX) + 10;
     for base in [0, 5, far, far + 7, 3 * far] {
@@ -189,7 +189,7 @@ fn records_are_found_by_their_timestamp() {
 }
 
 #[test]
-fn records_without_key_are_named_where_keys_are_needed() {
+fn a_compacted_topic_reports_each_record_without_a_key() {
     let (_disk, mut log) = new_log(LogConfig { cleanup_compact: true, ..small() });
     append(&mut log, &records(2, 10)).unwrap();
     let error = append(&mut log, &Spec { keys: false, ..records(4, 10) }).unwrap_err();
@@ -203,7 +203,7 @@ fn records_without_key_are_named_where_keys_are_needed() {
 }
 
 #[test]
-fn records_with_a_wrong_timestamp_are_named() {
+fn records_with_an_invalid_timestamp_are_reported() {
     let config = LogConfig { timestamp_after_max_ms: 1000, ..small() };
     let (_disk, mut log) = new_log(config);
     let spec = Spec { records: vec![(T0, 1), (T0 + 5000, 1), (T0, 1)], ..Spec::default() };
@@ -218,7 +218,7 @@ fn records_with_a_wrong_timestamp_are_named() {
 }
 
 #[test]
-fn a_topic_with_a_codec_of_its_own_compresses_anew() {
+fn a_topic_with_its_own_codec_recompresses_batches() {
     let choices = [
         CompressionChoice::Gzip(-1),
         CompressionChoice::Snappy,
@@ -251,7 +251,7 @@ fn a_topic_with_a_codec_of_its_own_compresses_anew() {
 }
 
 #[test]
-fn an_uncompressed_topic_takes_batches_by_their_uncompressed_size() {
+fn an_uncompressed_topic_limits_batches_by_their_uncompressed_size() {
     let batch = records(3, 300);
     let bytes = batch.bytes().len();
     let packed = batch.valid().recompressed(Codec::Gzip.into(), bytes).unwrap();
@@ -273,7 +273,7 @@ fn an_uncompressed_topic_takes_batches_by_their_uncompressed_size() {
 }
 
 #[test]
-fn full_validation_looks_at_every_record() {
+fn full_validation_checks_every_record() {
     let (_disk, mut log) = new_log(small());
     append(&mut log, &records(3, 10)).unwrap();
     let mut bytes = records(3, 10).bytes().to_vec();
@@ -317,7 +317,7 @@ fn a_log_may_be_shared_between_threads() {
 }
 
 #[test]
-fn an_idle_log_gives_its_memory_and_handle_back() {
+fn an_idle_log_releases_its_memory_and_file_handle() {
     let (disk, mut log) = new_log(small());
     append(&mut log, &records(1, 100)).unwrap();
     let limit = ReadLimit { max_bytes: 1000, at_least_one: true, upper: EndOffset(9) };

@@ -29,7 +29,7 @@ fn filled() -> (MemoryDisk, Surroundings) {
 }
 
 #[test]
-fn a_compacted_log_is_sound() {
+fn a_compacted_log_has_no_findings() {
     let (disk, around) = filled();
     let known = Checkpointed {
         recovery_point: around.recovery_point.unwrap(),
@@ -132,7 +132,7 @@ fn repair(disk: &MemoryDisk, around: &Surroundings) -> PartitionReport {
 }
 
 #[test]
-fn a_sound_log_has_nothing() {
+fn an_intact_log_has_no_findings() {
     let (disk, around) = filled();
     let report = check(&disk, &around);
     assert_eq!(report.findings, []);
@@ -148,7 +148,7 @@ fn a_sound_log_has_nothing() {
 }
 
 #[test]
-fn a_log_that_is_being_written_has_nothing() {
+fn a_log_that_is_being_written_has_no_findings() {
     let (disk, mut log) = new_log(small());
     for n in 0..9 {
         append(&mut log, &from_producer(1, 0, n * 2, 2)).unwrap();
@@ -159,7 +159,7 @@ fn a_log_that_is_being_written_has_nothing() {
 }
 
 #[test]
-fn a_flipped_bit_in_the_middle_costs_its_batch_alone() {
+fn a_flipped_bit_in_the_middle_loses_only_its_batch() {
     let (disk, around) = filled();
     let whole = contents(&disk);
     for segment in [0, 1] {
@@ -186,7 +186,7 @@ fn a_flipped_bit_in_the_middle_costs_its_batch_alone() {
 }
 
 #[test]
-fn a_header_that_lies_is_told_from_its_neighbours() {
+fn a_corrupt_header_is_inferred_from_the_adjacent_batches() {
     let (disk, around) = filled();
     let whole = contents(&disk);
     // Base offset, length, epoch, format: the checksum covers none of them.
@@ -211,7 +211,7 @@ fn a_header_that_lies_is_told_from_its_neighbours() {
 }
 
 #[test]
-fn zeros_over_several_batches_cost_those() {
+fn zeros_over_several_batches_lose_only_those_batches() {
     let (disk, around) = filled();
     let file = files(&disk, ".log")[1].clone();
     let all = batches(&disk, &file);
@@ -260,7 +260,7 @@ fn a_torn_tail_is_harmless_beyond_the_recovery_point_and_damage_below() {
 }
 
 #[test]
-fn a_damaged_checksum_of_aborted_transactions_is_made_anew() {
+fn a_damaged_transaction_index_checksum_is_rebuilt() {
     let (disk, around) = filled();
     let file = files(&disk, ".txncrc").remove(0);
     let sound = read(&disk, &file);
@@ -271,7 +271,7 @@ fn a_damaged_checksum_of_aborted_transactions_is_made_anew() {
 }
 
 #[test]
-fn indexes_snapshots_and_epochs_that_do_not_fit_are_made_anew() {
+fn inconsistent_indexes_snapshots_and_epochs_are_rebuilt() {
     let (disk, around) = filled();
     let sound = everything(&disk);
     let kinds = [".index", ".timeindex", ".txnindex", ".snapshot", "leader-epoch-checkpoint"];
@@ -309,7 +309,7 @@ fn indexes_snapshots_and_epochs_that_do_not_fit_are_made_anew() {
 }
 
 #[test]
-fn a_log_whose_first_records_were_deleted_is_sound() {
+fn a_log_whose_first_records_were_deleted_has_no_findings() {
     let (disk, around) = filled();
     let known = Checkpointed {
         recovery_point: around.recovery_point.unwrap(),
@@ -326,7 +326,7 @@ fn a_log_whose_first_records_were_deleted_is_sound() {
 }
 
 #[test]
-fn leftovers_are_named_and_removed() {
+fn leftover_files_are_reported_and_removed() {
     let (disk, around) = filled();
     let log = files(&disk, ".log")[1].clone();
     let name = |suffix: &str| PathBuf::from(format!("{}{suffix}", log.display()));
@@ -348,7 +348,7 @@ fn leftovers_are_named_and_removed() {
 }
 
 #[test]
-fn a_swap_that_was_begun_is_finished() {
+fn an_interrupted_swap_is_completed() {
     let (disk, around) = filled();
     let whole = contents(&disk);
     let log = files(&disk, ".log")[1].clone();
@@ -362,7 +362,7 @@ fn a_swap_that_was_begun_is_finished() {
 }
 
 #[test]
-fn a_folder_that_does_not_say_whose_it_is() {
+fn unreadable_partition_metadata_is_reported_and_not_repaired() {
     let (disk, around) = filled();
     write(&disk, &folder().join("partition.metadata"), b"version: 7\n");
     let report = check(&disk, &around);
@@ -372,7 +372,7 @@ fn a_folder_that_does_not_say_whose_it_is() {
 }
 
 #[test]
-fn records_that_lie_under_a_right_checksum_are_found_and_kept() {
+fn malformed_records_with_a_valid_checksum_are_reported_and_kept() {
     let (disk, around) = filled();
     let file = files(&disk, ".log")[0].clone();
     let (position, size, base, last) = batches(&disk, &file)[1];
@@ -390,7 +390,7 @@ fn records_that_lie_under_a_right_checksum_are_found_and_kept() {
 }
 
 #[test]
-fn one_segment_alone() {
+fn a_single_segment_can_be_checked() {
     let (disk, _) = filled();
     let file = files(&disk, ".log")[1].clone();
     let deep = CheckOptions { deep: true };
@@ -401,7 +401,7 @@ fn one_segment_alone() {
 }
 
 #[test]
-fn a_repair_that_loses_power_anywhere_is_done_again() {
+fn a_repair_can_be_repeated_after_a_power_loss_at_any_step() {
     let (disk, around) = filled();
     let file = files(&disk, ".log")[1].clone();
     let all = batches(&disk, &file);
@@ -442,7 +442,7 @@ fn open_folder(disk: &MemoryDisk) -> LogFolder {
 }
 
 #[test]
-fn a_journal_does_not_hold_a_mended_log_to_what_it_lost() {
+fn the_journal_does_not_expect_records_that_a_repair_removed() {
     let disk = memory_disk();
     let config = Arc::new(small());
     let of = |partition| LogIdentity { partition: PartitionIndex(partition), ..identity() };
@@ -652,7 +652,7 @@ fn a_wrong_epoch_before_a_damaged_batch_does_not_spread() {
 }
 
 #[test]
-fn a_wrong_offset_does_not_take_the_place_of_more_records() {
+fn a_batch_with_a_corrupt_offset_does_not_displace_more_records() {
     // The first flip changes offset 16 to 20, and the second hides where the next batch belongs.
     let flips = [(1176, 2), (1250, 0)];
     let name = "00000000000000000000.log";
@@ -663,7 +663,7 @@ fn a_wrong_offset_does_not_take_the_place_of_more_records() {
 }
 
 #[test]
-fn a_snapshot_behind_the_end_is_not_made_anew() {
+fn a_snapshot_past_the_log_end_is_not_rebuilt() {
     // The last segment is empty, and the previous one has lost its last batch.
     let (disk, _) = filled();
     let name = "00000000000000000051.log";
@@ -678,7 +678,7 @@ fn a_snapshot_behind_the_end_is_not_made_anew() {
 }
 
 #[test]
-fn a_copy_over_others_does_not_take_whole_batches_along() {
+fn bytes_copied_over_other_batches_cost_no_intact_batch() {
     // Each copy ends with a complete marker whose last bytes equal the first bytes of the next batch.
     for (name, from, to, length) in [
         ("00000000000000000051.log", 1662, 1131, 95),
@@ -701,7 +701,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn a_repair_keeps_every_whole_batch(
+    fn a_repair_keeps_every_intact_batch(
         damages in prop::collection::vec((any::<usize>(), damage()), 1..4),
         clean in any::<bool>(),
     ) {
@@ -710,7 +710,7 @@ proptest! {
 }
 
 #[test]
-fn a_repair_makes_records_durable_whose_sync_has_failed() {
+fn a_repair_makes_records_durable_after_a_failed_sync() {
     let (disk, mut log) = new_log(small());
     append(&mut log, &records(2, 60)).unwrap();
     let recovery_point = Some(log.close_clean().unwrap().recovery_point);
@@ -727,7 +727,7 @@ fn a_repair_makes_records_durable_whose_sync_has_failed() {
 
 /// A replica that has moved to another log directory has such snapshots.
 #[test]
-fn a_snapshot_may_know_more_of_deleted_records_than_the_first_one() {
+fn a_later_snapshot_may_have_producers_of_deleted_records_that_the_first_lacks() {
     let [(copy, _), (disk, mut log)] = [records(1, 1), from_producer(7, 0, 0, 1)].map(|first| {
         let (disk, mut log) = new_log(small());
         for batch in [first, records(1, 1)] {

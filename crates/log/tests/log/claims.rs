@@ -35,7 +35,7 @@ fn without_largest(at: i64) -> Spec {
 }
 
 #[test]
-fn a_missing_largest_timestamp_is_computed() {
+fn a_missing_max_timestamp_is_computed() {
     for record_validation in [RecordValidation::Full, RecordValidation::Header] {
         for codec in Codec::ALL {
             let (_disk, mut log) = new_log(LogConfig { record_validation, ..small() });
@@ -77,7 +77,7 @@ fn timestamps_below_minus_1_count_as_none() {
 }
 
 #[test]
-fn records_that_are_not_what_the_header_says_are_refused() {
+fn records_that_contradict_the_header_are_rejected() {
     let spec = records(3, 10);
     let (few, many) = (payload_of(&records(2, 10)), payload_of(&records(4, 10)));
     let garbage = vec![0xff; 40];
@@ -114,7 +114,7 @@ fn records_that_are_not_what_the_header_says_are_refused() {
 }
 
 #[test]
-fn a_topic_that_compresses_anew_stores_no_fewer_records_than_it_acknowledges() {
+fn a_topic_that_recompresses_stores_no_fewer_records_than_it_acknowledges() {
     let record_validation = RecordValidation::Header;
     let compression = CompressionChoice::Zstd(3);
     let (_disk, mut log) = new_log(LogConfig { record_validation, compression, ..small() });
@@ -124,7 +124,7 @@ fn a_topic_that_compresses_anew_stores_no_fewer_records_than_it_acknowledges() {
 }
 
 #[test]
-fn lz4_blocks_that_depend_on_each_other_are_refused() {
+fn lz4_blocks_that_depend_on_each_other_are_rejected() {
     let spec = records(3, 10);
     let mut packed = compress(Codec::Lz4.into(), &payload_of(&spec)).unwrap().to_vec();
     packed[4] &= !0x20;
@@ -172,7 +172,7 @@ fn in_every_state(config: &LogConfig, check: impl Fn(Log)) {
 }
 
 #[test]
-fn retention_keeps_young_batches_that_name_no_largest_timestamp() {
+fn retention_keeps_recent_batches_without_a_max_timestamp() {
     let config = LogConfig { retention_ms: Some(24 * 3_600_000), ..small() };
     in_every_state(&config, |mut log| {
         let end = log.log_end();
@@ -183,7 +183,7 @@ fn retention_keeps_young_batches_that_name_no_largest_timestamp() {
 
 /// Neither the time index nor the last batch reveals the recent batch.
 #[test]
-fn retention_reads_every_header_before_a_segment_goes() {
+fn retention_reads_every_header_before_deleting_a_segment() {
     let config = LogConfig { retention_ms: Some(24 * 3_600_000), ..small() };
     for is_closed in [false, true] {
         let (disk, mut log) = new_log(config.clone());
@@ -206,7 +206,7 @@ fn retention_reads_every_header_before_a_segment_goes() {
 }
 
 #[test]
-fn lookups_find_batches_that_name_no_largest_timestamp() {
+fn lookups_find_batches_without_a_max_timestamp() {
     in_every_state(&small(), |log| {
         let find = |timestamp| {
             let found = log.offset_for_timestamp(timestamp, log.log_end()).unwrap();
@@ -221,7 +221,7 @@ fn lookups_find_batches_that_name_no_largest_timestamp() {
 }
 
 #[test]
-fn producers_whose_batches_name_no_largest_timestamp_are_not_forgotten() {
+fn producers_whose_batches_have_no_max_timestamp_do_not_expire_early() {
     let config = LogConfig { producer_id_expiration_ms: 3_600_000, ..small() };
     in_every_state(&config, |mut log| {
         let end = log.log_end();
@@ -236,7 +236,7 @@ fn producers_whose_batches_name_no_largest_timestamp_are_not_forgotten() {
 }
 
 #[test]
-fn a_producer_without_any_timestamp_counts_from_when_it_was_first_looked_for() {
+fn a_producer_without_timestamps_ages_from_the_first_expiration_check() {
     let config = LogConfig { producer_id_expiration_ms: 3_600_000, ..small() };
     let (_disk, mut log) = new_log(config);
     let timeless = Spec { records: vec![(-1, 10)], ..from_producer(9, 0, 0, 1) };
@@ -248,7 +248,7 @@ fn a_producer_without_any_timestamp_counts_from_when_it_was_first_looked_for() {
 }
 
 #[test]
-fn a_refused_batch_names_a_bounded_number_of_records() {
+fn a_rejected_batch_reports_a_bounded_number_of_record_errors() {
     let (_disk, mut log) = new_log(LogConfig { cleanup_compact: true, ..small() });
     log.set_config(Arc::new(LogConfig { cleanup_compact: true, ..LogConfig::default() }));
     let error = append(&mut log, &Spec { keys: false, ..records(5000, 1) }).unwrap_err();

@@ -126,7 +126,7 @@ pub fn assert_gapless(log: &Log) {
 }
 
 #[test]
-fn the_newest_record_of_each_key_stays_where_it_is() {
+fn the_newest_record_of_each_key_keeps_its_offset() {
     for codec in Codec::ALL {
         let (disk, mut log) = new_log(compacted());
         let options = BatchOptions { compression: codec.into(), ..BatchOptions::default() };
@@ -154,7 +154,7 @@ fn the_newest_record_of_each_key_stays_where_it_is() {
 }
 
 #[test]
-fn a_tombstone_stays_for_its_time_and_takes_the_value_along() {
+fn a_tombstone_removes_the_value_and_stays_until_its_delete_horizon() {
     let (disk, mut log) = new_log(compacted());
     put(&mut log, &[("a", Some("1")), ("b", Some("1"))], BatchOptions::default());
     put(&mut log, &[("a", None)], BatchOptions::default());
@@ -178,7 +178,7 @@ fn a_tombstone_stays_for_its_time_and_takes_the_value_along() {
 }
 
 #[test]
-fn a_producer_goes_on_after_its_records_are_gone() {
+fn a_producer_continues_after_its_records_are_compacted_away() {
     let (disk, mut log) = new_log(compacted());
     put(&mut log, &[("a", Some("1")), ("a", Some("2"))], stamped(7, 1, 0));
     put(&mut log, &[("a", Some("3")), ("b", Some("1"))], stamped(7, 1, 2));
@@ -199,7 +199,7 @@ fn a_producer_goes_on_after_its_records_are_gone() {
 }
 
 #[test]
-fn a_producer_may_repeat_five_compacted_batches_after_a_restart() {
+fn a_producer_may_retry_five_compacted_batches_after_a_restart() {
     let send = |log: &mut Log, sequence| put(log, &[("a", Some("1"))], stamped(7, 0, sequence));
     for restarts_before in [false, true] {
         let (disk, mut log) = new_log(compacted());
@@ -226,7 +226,7 @@ fn a_producer_may_repeat_five_compacted_batches_after_a_restart() {
 }
 
 #[test]
-fn aborted_records_go_at_once_and_markers_after_their_time() {
+fn aborted_records_are_removed_at_once_and_markers_after_their_delete_horizon() {
     let (disk, mut log) = new_log(compacted());
     let sent = |id, sequence| BatchOptions { transactional: true, ..stamped(id, 0, sequence) };
     put(&mut log, &[("a", Some("old"))], BatchOptions::default());
@@ -266,7 +266,7 @@ fn aborted_records_go_at_once_and_markers_after_their_time() {
 }
 
 #[test]
-fn what_is_open_young_or_not_durable_is_not_compacted() {
+fn open_transactions_and_recent_or_unsynced_records_are_not_compacted() {
     let lag_ms = 10_000;
     let config = LogConfig { min_compaction_lag_ms: lag_ms, ..compacted() };
     let (disk, mut log) = new_log(config.clone());
@@ -298,7 +298,7 @@ fn what_is_open_young_or_not_durable_is_not_compacted() {
 }
 
 #[test]
-fn a_log_of_which_nothing_can_be_compacted_is_not_dirty() {
+fn a_log_with_nothing_cleanable_is_not_dirty() {
     let (disk, mut log) = new_log(compacted());
     for _ in 0..3 {
         put(&mut log, &[("a", Some("1"))], BatchOptions::default());
@@ -313,7 +313,7 @@ fn a_log_of_which_nothing_can_be_compacted_is_not_dirty() {
 }
 
 #[test]
-fn keys_that_do_not_fit_are_left_for_the_next_time() {
+fn keys_that_do_not_fit_the_map_are_left_for_the_next_compaction() {
     let (disk, mut log) = new_log(compacted());
     for round in ["1", "2"] {
         for n in 0..60 {
@@ -335,7 +335,7 @@ fn keys_that_do_not_fit_are_left_for_the_next_time() {
 }
 
 #[test]
-fn batches_may_be_larger_than_what_is_read_at_once() {
+fn batches_may_be_larger_than_the_read_buffer() {
     let config = LogConfig { segment_bytes: 64 << 20, ..compacted() };
     let config = LogConfig { max_message_bytes: 16 << 20, ..config };
     let (disk, mut log) = new_log(config);
@@ -355,7 +355,7 @@ fn batches_may_be_larger_than_what_is_read_at_once() {
 }
 
 #[test]
-fn small_segments_become_one_and_large_ones_stay() {
+fn small_segments_are_merged_and_large_ones_are_not() {
     let (disk, mut log) = new_log(compacted());
     for n in 0..12 {
         let value = "v".repeat(700);
@@ -381,7 +381,7 @@ fn small_segments_become_one_and_large_ones_stay() {
 }
 
 #[test]
-fn what_is_left_of_large_segments_becomes_one() {
+fn large_segments_that_shrink_are_merged() {
     let (disk, mut log) = new_log(compacted());
     for _ in 0..6 {
         let value = "v".repeat(3500);
@@ -436,7 +436,7 @@ fn a_compaction_does_not_spread_a_damaged_epoch() {
 }
 
 #[test]
-fn a_log_that_was_changed_keeps_what_it_has() {
+fn a_change_to_the_log_invalidates_a_running_compaction() {
     type Change = fn(&mut Log);
     let changes: [(&str, Change); 4] = [
         ("truncated", |log| log.truncate_to(EndOffset(2), NOW).unwrap()),
@@ -495,7 +495,7 @@ fn a_map_and_a_log_serve_one_compaction_at_a_time() {
 }
 
 #[test]
-fn who_reads_an_old_segment_reads_on() {
+fn a_read_of_a_replaced_segment_still_completes() {
     let (disk, mut log) = new_log(compacted());
     for value in ["1", "2", "3"] {
         put(&mut log, &[("a", Some(value))], BatchOptions::default());
@@ -514,7 +514,7 @@ fn who_reads_an_old_segment_reads_on() {
 }
 
 #[test]
-fn a_consumer_is_given_a_record_where_there_is_one() {
+fn a_consumer_read_skips_empty_batches_to_return_a_record() {
     let (disk, mut log) = new_log(compacted());
     // After compaction, the first segment has only empty batches that preserve its leader epochs.
     for epoch in 0..12 {
@@ -539,7 +539,7 @@ fn a_consumer_is_given_a_record_where_there_is_one() {
 }
 
 #[test]
-fn a_consumer_is_given_what_is_behind_the_rest_of_a_batch() {
+fn a_consumer_read_continues_past_the_compacted_tail_of_a_batch() {
     let (disk, mut log) = new_log(compacted());
     let (small, large) = ("x".repeat(300), "x".repeat(3800));
     put(&mut log, &[("first", Some(&small)), ("a", Some("old"))], BatchOptions::default());
@@ -558,7 +558,7 @@ fn a_consumer_is_given_what_is_behind_the_rest_of_a_batch() {
 }
 
 #[test]
-fn gaps_of_another_compaction_are_no_damage_when_the_policy_changes() {
+fn gaps_from_kafkas_compaction_are_not_damage_after_a_policy_change() {
     let (disk, mut log) = new_log(compacted());
     let placed = |base| BatchOptions {
         base_offset: Offset(base),
@@ -586,7 +586,7 @@ fn gaps_of_another_compaction_are_no_damage_when_the_policy_changes() {
 }
 
 #[test]
-fn times_stay_right_when_the_youngest_record_is_compacted_away() {
+fn timestamps_stay_correct_when_the_newest_record_is_compacted_away() {
     let (disk, mut log) = new_log(compacted());
     let at = |times: &[i64], first_key| Spec {
         records: times.iter().map(|time| (T0 + time, 10)).collect(),

@@ -244,7 +244,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(50))]
 
     #[test]
-    fn the_newest_of_each_key_is_there_and_nothing_is_invented(
+    fn compaction_keeps_the_newest_record_of_each_key_and_invents_none(
         steps in prop::collection::vec(step(), 1..60),
     ) {
         let mut world = World::new();

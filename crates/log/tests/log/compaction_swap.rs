@@ -43,7 +43,7 @@ fn swap_until(moment: u64) -> (MemoryDisk, Checkpointed, bool) {
 }
 
 #[test]
-fn a_power_cut_in_the_start_after_a_killed_swap_keeps_the_newest_records() {
+fn power_loss_while_recovering_an_interrupted_swap_keeps_the_newest_records() {
     for moment in (0..).take_while(|moment| !swap_until(*moment).2) {
         for operations in 0.. {
             let (disk, known, _) = swap_until(moment);
@@ -148,7 +148,7 @@ fn a_segment_whose_offsets_lie_too_far_apart_is_split() {
 }
 
 #[test]
-fn a_power_cut_leaves_the_segment_or_all_that_it_was_split_into() {
+fn a_power_cut_leaves_the_original_segment_or_all_of_its_split_parts() {
     const FAR: i64 = i32::MAX as i64;
     let keys = [(0, "a"), (1, "b"), (FAR + 1, "c"), (FAR + 2, "a"), (3 * FAR, "d")];
     let new = expect(&[(1, "b"), (FAR + 1, "c"), (3 * FAR, "d"), (3 * FAR + 1, "a")]);
@@ -195,7 +195,7 @@ fn a_power_cut_leaves_the_segment_or_all_that_it_was_split_into() {
 }
 
 #[test]
-fn a_swap_may_be_met_at_any_moment() {
+fn the_log_may_change_at_any_step_of_a_swap() {
     type Change = fn(&mut Log);
     let changes: [(&str, Change); 5] = [
         ("left alone", |_| ()),
@@ -265,7 +265,7 @@ fn a_swap_may_be_met_at_any_moment() {
 }
 
 #[test]
-fn a_full_disk_costs_the_compaction_and_not_the_log() {
+fn a_full_disk_fails_the_compaction_but_not_the_log() {
     let mut survived = 0;
     for moment in 0.. {
         let (disk, mut log) = new_log(compacted());

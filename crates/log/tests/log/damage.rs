@@ -91,7 +91,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 30, failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn damaged_folders_never_panic(
+    fn damaged_directories_never_cause_a_panic(
         damages in prop::collection::vec((any::<usize>(), damage()), 1..4),
         kind in 0..3,
     ) {
@@ -116,7 +116,7 @@ proptest! {
 
 /// If recovery checks every batch, a flipped bit loses at most the log's tail, and the rest is unchanged.
 #[test]
-fn one_flipped_bit_is_found_where_everything_is_checked() {
+fn a_full_recovery_finds_a_flipped_bit() {
     let (disk, _, all) = filled();
     let logs: Vec<_> = disk.list(&folder()).unwrap();
     for entry in logs.iter().filter(|entry| entry.name.ends_with(".log")) {
@@ -168,7 +168,7 @@ fn a_flipped_bit_in_an_index_hides_no_record() {
 
 /// A broker treats a read error as a disk failure, and takes the whole log directory offline.
 #[test]
-fn an_index_that_goes_bad_after_its_check_fails_no_read() {
+fn reads_succeed_if_an_index_is_corrupted_after_its_check() {
     let (disk, mut log) = new_log(small());
     for _ in 0..30 {
         append(&mut log, &records(1, 60)).unwrap();
@@ -193,7 +193,7 @@ fn an_index_that_goes_bad_after_its_check_fails_no_read() {
 }
 
 #[test]
-fn a_log_whose_segments_are_all_gone_after_a_clean_stop_is_not_taken_for_an_empty_one() {
+fn a_log_that_lost_all_segments_after_a_clean_stop_is_damaged_and_not_empty() {
     let (disk, known, _) = filled();
     for entry in disk.list(&folder()).unwrap() {
         if entry.name.ends_with(".log") {

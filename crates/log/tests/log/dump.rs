@@ -21,7 +21,7 @@ fn lines<T: ToString>(rows: &[T]) -> Vec<String> {
 
 /// The expected lines are those that kafka-dump-log of Apache Kafka 4.3.1 prints.
 #[test]
-fn rows_read_as_those_of_kafka() {
+fn rows_match_the_output_of_kafka_dump_log() {
     let rows: Vec<_> = LogDump::open(&disk(), &fixture("txn-0/00000000000000000003.log"))
         .unwrap()
         .map(Result::unwrap)
@@ -78,7 +78,7 @@ fn rows_read_as_those_of_kafka() {
 }
 
 #[test]
-fn every_codec_is_read_and_every_index_fits() {
+fn every_codec_is_read_and_every_index_is_consistent() {
     let mut codecs = Vec::new();
     let mut records = 0;
     for entry in std::fs::read_dir(fixture("plain-0")).unwrap() {
@@ -108,7 +108,7 @@ fn every_codec_is_read_and_every_index_fits() {
 }
 
 #[test]
-fn what_is_wrong_is_said() {
+fn corrupt_indexes_and_batches_are_reported() {
     let (disk, mut log) = new_log(LogConfig { segment_bytes: 1 << 20, ..small() });
     for _ in 0..20 {
         append(&mut log, &records(1, 100)).unwrap();

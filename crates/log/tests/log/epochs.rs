@@ -41,7 +41,7 @@ fn flipped(disk: &MemoryDisk, bit: usize) -> MemoryDisk {
 }
 
 #[test]
-fn a_flipped_bit_damages_no_batch_and_is_mended() {
+fn a_flipped_bit_damages_no_batch_and_is_repaired() {
     let (disk, known, all, written) = filled();
     let nothing_known = Checkpointed { recovery_point: EndOffset(0), ..known };
     for bit in 0..written.len() * 8 {
@@ -105,7 +105,7 @@ fn a_flipped_bit_does_not_mislead_a_recovery_that_begins_within_a_segment() {
 
 /// A batch whose epoch is not between its neighbours' epochs is corrupt, regardless of the file.
 #[test]
-fn a_batch_that_stands_out_is_damaged() {
+fn a_batch_with_an_out_of_order_epoch_is_damaged() {
     let (disk, mut log) = new_log(config());
     for epoch in [0, 1, 2] {
         // Give each batch its own segment, so that its neighbours are in other segments.
@@ -151,7 +151,7 @@ fn epochs_of(log: &Log) -> [i32; 5] {
 }
 
 #[test]
-fn a_recovery_makes_the_epochs_durable_that_the_file_lacks() {
+fn recovery_durably_adds_the_epochs_that_the_file_lacks() {
     let (disk, known, _, written) = filled();
     make_stale(&disk);
     recover(&disk, known);

@@ -30,7 +30,7 @@ fn a_failed_sync_is_final() {
 
 /// The OS reports success for the second sync, although it dropped the data when the first one failed.
 #[test]
-fn a_sync_under_way_is_worth_nothing_when_another_one_fails() {
+fn an_in_flight_sync_fails_when_another_sync_fails() {
     let (disk, mut log) = new_log(small());
     append(&mut log, &records(1, 1)).unwrap();
     let plan = log.begin_sync().unwrap();
@@ -58,7 +58,7 @@ fn a_failed_sync_in_a_roll_is_final() {
 }
 
 #[test]
-fn a_full_disk_is_survived() {
+fn the_log_survives_a_full_disk() {
     let (disk, mut log) = new_log(small());
     append(&mut log, &from_producer(1, 0, 0, 1)).unwrap();
     let before = read_all(&log, Offset(0));
@@ -112,7 +112,7 @@ fn script(disk: &MemoryDisk) -> (i64, Vec<u8>) {
 }
 
 #[test]
-fn whatever_operation_fails_nothing_acknowledged_is_lost() {
+fn no_failed_operation_loses_acknowledged_records() {
     let whole = memory_disk();
     let acknowledged = script(&whole);
     assert!(acknowledged.0 >= 14);
@@ -177,7 +177,7 @@ fn power_lost_at_any_operation_loses_nothing_acknowledged() {
 }
 
 #[test]
-fn power_lost_inside_recovery_ends_in_the_same_log() {
+fn power_loss_during_recovery_yields_the_same_log() {
     let disk = memory_disk();
     let (end, bytes) = script(&disk);
     for seed in 0..6 {
@@ -210,7 +210,7 @@ fn power_lost_inside_recovery_ends_in_the_same_log() {
 }
 
 #[test]
-fn a_segment_that_could_not_be_preallocated_is_begun_all_the_same() {
+fn a_segment_is_started_even_if_preallocation_fails() {
     let (disk, mut log) = new_log(LogConfig { preallocate: true, ..small() });
     for _ in 0..8 {
         append(&mut log, &records(1, 150)).unwrap();

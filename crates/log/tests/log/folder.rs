@@ -28,7 +28,7 @@ fn checkpoint(log: &Log) -> (LogIdentity, PartitionCheckpoint) {
 }
 
 #[test]
-fn a_partition_whose_creation_was_cut_short_is_removed_unless_it_has_a_segment() {
+fn a_partially_created_partition_is_removed_unless_it_has_a_segment() {
     let disk = memory_disk();
     drop(open(&disk, options()).unwrap());
     for file in
@@ -45,7 +45,7 @@ fn a_partition_whose_creation_was_cut_short_is_removed_unless_it_has_a_segment()
 }
 
 #[test]
-fn a_folder_remembers_whose_it_is() {
+fn a_log_directory_keeps_its_identity() {
     let disk = memory_disk();
     let folder = open(&disk, options()).unwrap();
     assert_eq!(folder.directory_id(), Uuid([9; 16]));
@@ -71,7 +71,7 @@ fn a_folder_remembers_whose_it_is() {
 }
 
 #[test]
-fn a_folder_of_something_else_is_not_taken() {
+fn a_directory_with_foreign_contents_is_rejected() {
     let disk = memory_disk();
     disk.create_folder(Path::new("/data/photos")).unwrap();
     let refused = open(&disk, options()).unwrap_err();
@@ -83,7 +83,7 @@ fn a_folder_of_something_else_is_not_taken() {
 }
 
 #[test]
-fn a_clean_stop_is_believed_once() {
+fn a_clean_shutdown_marker_is_valid_for_one_start() {
     let disk = memory_disk();
     let folder = open(&disk, options()).unwrap();
     assert_eq!(folder.clean_stop(), None);
@@ -111,7 +111,7 @@ fn a_clean_stop_is_believed_once() {
 
 /// Open files of closed segments are cached by path for the next reader.
 #[test]
-fn a_log_reads_nothing_of_a_deleted_one_of_its_name() {
+fn a_new_log_does_not_read_the_files_of_a_deleted_log_with_the_same_name() {
     let place = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());
     let folder = LogFolder::open(Arc::clone(&disk), place.path(), options()).unwrap();
@@ -128,7 +128,7 @@ fn a_log_reads_nothing_of_a_deleted_one_of_its_name() {
 }
 
 #[test]
-fn a_deleted_log_leaves_nothing_to_the_next_of_its_name() {
+fn a_new_log_inherits_nothing_from_a_deleted_log_with_the_same_name() {
     let disk = memory_disk();
     let folder = open(&disk, options()).unwrap();
     let mut log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
@@ -157,7 +157,7 @@ fn a_deleted_log_leaves_nothing_to_the_next_of_its_name() {
 }
 
 #[test]
-fn how_far_a_log_was_compacted_is_checkpointed_as_in_kafka() {
+fn the_cleaner_offset_is_checkpointed_as_in_kafka() {
     let disk = memory_disk();
     let folder = open(&disk, options()).unwrap();
     let config = Arc::new(LogConfig { cleanup_compact: true, ..small() });
@@ -272,7 +272,7 @@ fn lose_folder(disk: &MemoryDisk) -> MemoryDisk {
 }
 
 #[test]
-fn a_log_whose_folder_is_gone_is_not_taken_for_a_new_one() {
+fn a_log_whose_directory_is_missing_is_not_treated_as_new() {
     for known_to in [KnownTo::Journal, KnownTo::Checkpoint, KnownTo::CleanStop] {
         let mut disk = lose_folder(&left(known_to));
         let report = check_folder(&disk, Path::new("/data")).unwrap();
@@ -298,7 +298,7 @@ fn a_log_whose_folder_is_gone_is_not_taken_for_a_new_one() {
 
 /// By running the repair, the operator accepts the loss of the records.
 #[test]
-fn a_repair_lets_a_log_whose_folder_is_gone_begin_anew() {
+fn a_repair_restarts_a_log_whose_directory_is_missing() {
     for known_to in [KnownTo::Journal, KnownTo::Checkpoint, KnownTo::CleanStop] {
         let disk = lose_folder(&left(known_to));
         // It makes no difference whether an earlier start has detected the loss.
@@ -337,7 +337,7 @@ fn a_repair_lets_a_log_whose_folder_is_gone_begin_anew() {
 }
 
 #[test]
-fn a_partition_that_was_never_written_is_not_missed() {
+fn a_partition_that_was_never_written_is_not_reported_missing() {
     let disk = memory_disk();
     let folder = open(&disk, options()).unwrap();
     let mut log = folder.open_log(identity(), Arc::new(small()), T0).unwrap();
@@ -350,7 +350,7 @@ fn a_partition_that_was_never_written_is_not_missed() {
 
 /// The broker crashes before it writes checkpoints again.
 #[test]
-fn a_partition_that_was_given_up_is_not_missed() {
+fn a_deleted_or_moved_partition_is_not_reported_missing() {
     for moved in [false, true] {
         let disk = memory_disk();
         let folder = open(&disk, options()).unwrap();
@@ -376,7 +376,7 @@ fn a_partition_that_was_given_up_is_not_missed() {
 }
 
 #[test]
-fn a_new_partition_whose_folder_was_cut_short_is_no_damage_after_a_clean_stop() {
+fn a_partially_created_partition_directory_is_not_damage_after_a_clean_stop() {
     let disk = memory_disk();
     let path = Path::new("/data/orders-3/partition.metadata");
     let folder = open(&disk, options()).unwrap();
@@ -394,7 +394,7 @@ fn a_new_partition_whose_folder_was_cut_short_is_no_damage_after_a_clean_stop() 
 }
 
 #[test]
-fn a_folder_that_cannot_be_opened_keeps_its_proof_of_a_clean_stop() {
+fn a_log_directory_that_fails_to_open_keeps_its_clean_shutdown_marker() {
     let disk = memory_disk();
     open(&disk, options()).unwrap().close_clean(&[], 7).unwrap();
     let folder = Path::new("/data/recovery-point-offset-checkpoint");
@@ -406,7 +406,7 @@ fn a_folder_that_cannot_be_opened_keeps_its_proof_of_a_clean_stop() {
 }
 
 #[test]
-fn a_new_folder_may_hold_what_file_systems_and_git_leave() {
+fn a_new_log_directory_may_contain_file_system_and_git_entries() {
     for (name, is_taken) in [
         (".gitkeep", true),
         (".snapshot", true),
@@ -425,7 +425,7 @@ fn a_new_folder_may_hold_what_file_systems_and_git_leave() {
 }
 
 #[test]
-fn only_a_folder_without_partitions_is_formatted() {
+fn only_a_log_directory_without_partitions_is_formatted() {
     let disk = memory_disk();
     let path = Path::new("/data");
     let id = |byte| FolderOptions { new_directory_id: Uuid([byte; 16]), ..options() };
@@ -448,7 +448,7 @@ fn only_a_folder_without_partitions_is_formatted() {
 }
 
 #[test]
-fn a_folder_that_takes_the_place_of_a_lost_one_says_so_until_that_is_known() {
+fn a_replacement_log_directory_is_flagged_as_new_until_that_is_acknowledged() {
     let path = Path::new("/data");
     let begins_anew = |disk: &MemoryDisk| open(disk, options()).unwrap().begins_anew();
     let disk = memory_disk();
@@ -474,7 +474,7 @@ fn a_folder_that_takes_the_place_of_a_lost_one_says_so_until_that_is_known() {
 }
 
 #[test]
-fn a_log_without_a_folder_is_a_new_one_where_nothing_is_missed() {
+fn a_log_without_a_directory_is_new_if_no_records_are_expected() {
     for known_to in [KnownTo::Journal, KnownTo::Checkpoint, KnownTo::CleanStop] {
         let open_new = |disk: &MemoryDisk, identity: LogIdentity| {
             let folder = open(disk, options()).unwrap();
@@ -502,7 +502,7 @@ fn a_log_without_a_folder_is_a_new_one_where_nothing_is_missed() {
 }
 
 #[test]
-fn a_new_folder_is_durable_with_all_that_is_new_above_it() {
+fn a_new_log_directory_and_its_new_parents_are_durable() {
     let disk = memory_disk();
     let path = Path::new("/data/deep/deeper");
     drop(LogFolder::open(Arc::new(disk.clone()), path, options()).unwrap());
@@ -527,7 +527,7 @@ fn stopped_with_records() -> MemoryDisk {
 }
 
 #[test]
-fn a_wrong_digit_in_a_checkpoint_costs_no_record_and_is_remembered() {
+fn a_corrupt_digit_in_a_checkpoint_loses_no_record_and_is_recorded() {
     for name in ["log-start-offset-checkpoint", "recovery-point-offset-checkpoint"] {
         let disk = stopped_with_records();
         let digit = "0\n2\norders 3 ".len() as u64;
@@ -589,7 +589,7 @@ fn a_new_topic_does_not_inherit_records_whose_topic_id_is_torn() {
 }
 
 #[test]
-fn the_folder_of_a_killed_start_is_durable_after_the_next() {
+fn a_log_directory_from_an_interrupted_start_is_durable_after_the_next_start() {
     let open = |disk: &MemoryDisk, id| {
         let options = FolderOptions::new(BrokerId(1), None, Uuid([id; 16]));
         let folder = LogFolder::open(Arc::new(disk.clone()), Path::new("/var/lib/data"), options);
@@ -609,7 +609,7 @@ fn the_folder_of_a_killed_start_is_durable_after_the_next() {
 }
 
 #[test]
-fn a_parent_may_refuse_its_sync_unless_it_has_got_a_new_name() {
+fn a_denied_sync_of_a_parent_directory_is_ignored_unless_it_has_a_new_entry() {
     let created = ["/data", "/new"].map(Path::new).map(|path| {
         let (trial, disk) = (memory_disk(), memory_disk());
         create_folder_durably(&trial, path).unwrap();

@@ -55,7 +55,7 @@ fn an_epoch_without_records_begins_at_the_end_of_the_log() {
 }
 
 #[test]
-fn a_log_without_files_notes_its_epoch_with_its_first_record() {
+fn a_log_without_files_writes_its_epoch_with_its_first_record() {
     let (disk, mut log) = new_log(small());
     log.begin_leadership(LeaderEpoch(2)).unwrap();
     assert!(disk.list(&folder()).is_err(), "it makes no folder");
@@ -82,7 +82,7 @@ fn truncation_forgets_an_epoch_that_had_no_records() {
 }
 
 #[test]
-fn no_batch_of_a_newer_epoch_is_taken() {
+fn a_follower_skips_batches_newer_than_its_leader_epoch() {
     let (_disk, mut log) = new_log(small());
     let sent = vec![placed(0, 1), placed(1, 2), placed(2, 3), placed(3, 3)];
     let appended = log.append_fetched(sent, LeaderEpoch(2), T0).unwrap();
@@ -93,7 +93,7 @@ fn no_batch_of_a_newer_epoch_is_taken() {
 }
 
 #[test]
-fn epochs_never_fall_along_a_log() {
+fn epochs_never_decrease_within_a_log() {
     let (_disk, mut log) = new_log(small());
     log.append_fetched(vec![placed(0, 2)], LeaderEpoch(5), T0).unwrap();
     for sent in [vec![placed(1, 1)], vec![placed(1, 3), placed(2, 2)]] {
@@ -104,7 +104,7 @@ fn epochs_never_fall_along_a_log() {
 }
 
 #[test]
-fn a_follower_goes_on_within_a_batch_that_stands_for_compacted_ones() {
+fn a_follower_resumes_inside_a_placeholder_for_compacted_batches() {
     let stand_in =
         |first, last| ValidBatch::placeholder(Offset(first), Offset(last), LeaderEpoch(1)).unwrap();
     let (disk, mut log) = new_log(small());
@@ -152,7 +152,7 @@ fn an_empty_log_begins_with_the_batch_that_holds_its_start() {
 }
 
 #[test]
-fn a_set_larger_than_a_segment_becomes_several() {
+fn a_record_set_larger_than_a_segment_is_split_across_segments() {
     let (disk, mut log) = new_log(small());
     let sent: Vec<ValidBatch> = (0..40).map(|base| placed(base, 0)).collect();
     let bytes: usize = sent.iter().map(ValidBatch::size_bytes).sum();
@@ -198,7 +198,7 @@ fn a_follower_indexes_each_batch_as_its_leader_did() {
 }
 
 #[test]
-fn a_new_leader_answers_each_of_five_repeated_batches_with_its_first_offset() {
+fn a_new_leader_answers_five_duplicate_batches_with_their_original_offsets() {
     let (_disk, mut log) = new_log(small());
     let batch = |number: i32| from_producer(7, 0, number * 2, 2);
     let fetched = (0..6).map(|number| valid(batch(number).placed(i64::from(number) * 2, 1)));
@@ -219,7 +219,7 @@ fn a_new_leader_answers_each_of_five_repeated_batches_with_its_first_offset() {
 }
 
 #[test]
-fn a_copy_of_records_that_are_cut_does_not_fill_the_disk() {
+fn a_copy_of_truncated_records_does_not_fill_the_disk() {
     let (disk, mut log) = new_log(small());
     for _ in 0..30 {
         append(&mut log, &records(1, 500)).unwrap();

@@ -15,7 +15,7 @@ const OUT_OF_ORDER: Result<(i64, bool), ErrorCode> = Err(ErrorCode::OutOfOrderSe
 const FENCED: Result<(i64, bool), ErrorCode> = Err(ErrorCode::InvalidProducerEpoch);
 
 #[test]
-fn the_last_five_batches_are_known_and_older_ones_are_out_of_order() {
+fn the_last_five_batches_are_deduplicated_and_older_ones_are_out_of_order() {
     let (_disk, mut log) = new_log(small());
     for n in 0..7 {
         assert_eq!(
@@ -33,7 +33,7 @@ fn the_last_five_batches_are_known_and_older_ones_are_out_of_order() {
 }
 
 #[test]
-fn epochs_fence_and_begin_at_zero() {
+fn a_new_epoch_fences_the_old_one_and_starts_at_sequence_zero() {
     let (_disk, mut log) = new_log(small());
     assert_eq!(outcome(&mut log, &from_producer(9, 3, 77, 1)), Ok((0, false)), "unknown: any");
     assert_eq!(outcome(&mut log, &from_producer(9, 2, 78, 1)), FENCED);
@@ -54,7 +54,7 @@ fn sequences_wrap() {
 }
 
 #[test]
-fn after_a_start_of_any_kind_the_last_five_are_known() {
+fn the_last_five_batches_are_deduplicated_after_any_restart() {
     for clean in [true, false] {
         let (disk, mut log) = new_log(LogConfig { segment_bytes: 400, ..small() });
         for n in 0..8 {
@@ -82,7 +82,7 @@ fn after_a_start_of_any_kind_the_last_five_are_known() {
 }
 
 #[test]
-fn silent_producers_are_forgotten() {
+fn idle_producers_expire() {
     let (_disk, mut log) = new_log(LogConfig { producer_id_expiration_ms: 1000, ..small() });
     outcome(&mut log, &from_producer(9, 0, 0, 1)).unwrap();
     outcome(&mut log, &transactional(8, 0, 0, 1)).unwrap();
@@ -95,7 +95,7 @@ fn silent_producers_are_forgotten() {
 }
 
 #[test]
-fn a_truncation_takes_back_what_producers_did() {
+fn a_truncation_rolls_back_producer_state() {
     let (_disk, mut log) = new_log(LogConfig { segment_bytes: 400, ..small() });
     for n in 0..8 {
         outcome(&mut log, &from_producer(9, 0, n * 2, 2)).unwrap();
@@ -108,7 +108,7 @@ fn a_truncation_takes_back_what_producers_did() {
 }
 
 #[test]
-fn a_batch_does_not_overtake_one_that_found_no_room() {
+fn a_batch_does_not_overtake_one_that_failed_on_a_full_disk() {
     let (disk, mut log) = new_log(small());
     append(&mut log, &records(1, 10)).unwrap();
     let space = disk.space(std::path::Path::new("/")).unwrap();
@@ -125,7 +125,7 @@ fn a_batch_does_not_overtake_one_that_found_no_room() {
 }
 
 #[test]
-fn damage_to_an_earlier_header_hides_no_repeat_after_a_restart() {
+fn duplicates_are_detected_after_a_restart_despite_a_damaged_earlier_header() {
     // Damage the base offset, then the length.
     for byte in [5, 8] {
         let (disk, mut log) = new_log(small());

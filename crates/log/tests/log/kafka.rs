@@ -65,7 +65,7 @@ fn files(folder: &Path) -> Vec<(PathBuf, Vec<u8>)> {
 }
 
 #[test]
-fn a_cleanly_stopped_folder_opens_and_reads() {
+fn a_cleanly_stopped_log_directory_opens_and_reads() {
     let (target, disk) = copy();
     let folder = LogFolder::open(disk, target.path(), options()).unwrap();
     assert_eq!(folder.clean_stop(), Some(CleanStop { broker_epoch: 11 }));

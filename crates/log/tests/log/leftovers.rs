@@ -67,7 +67,7 @@ fn a_truncated_abort_does_not_hide_the_commit_in_its_place() {
 }
 
 #[test]
-fn zeros_are_no_aborted_transaction() {
+fn zeros_in_the_index_are_not_an_aborted_transaction() {
     let (disk, mut log) = new_log(dense());
     for _ in 0..2 {
         append(&mut log, &records(1, 10)).unwrap();
@@ -95,7 +95,7 @@ fn a_power_cut_during_a_roll_keeps_the_largest_timestamp() {
 }
 
 #[test]
-fn the_cut_of_a_killed_process_is_synced_with_the_next_segment() {
+fn a_truncation_by_a_killed_process_is_synced_with_the_next_segment() {
     let (disk, mut log) = new_log(dense());
     append(&mut log, &records(1, 10)).unwrap();
     let kept_bytes = log.size_bytes();
@@ -112,7 +112,7 @@ fn the_cut_of_a_killed_process_is_synced_with_the_next_segment() {
 }
 
 #[test]
-fn records_that_are_missing_before_the_start_are_no_damage() {
+fn records_missing_before_the_log_start_are_not_damage() {
     let (disk, mut log) = new_log(dense());
     append(&mut log, &records(6, 10)).unwrap();
     let known = Checkpointed { log_start: Offset(8), ..synced_to(7) };
@@ -121,7 +121,7 @@ fn records_that_are_missing_before_the_start_are_no_damage() {
 }
 
 #[test]
-fn a_torn_file_of_epochs_is_replaced_in_an_empty_log_too() {
+fn a_torn_epoch_checkpoint_is_replaced_in_an_empty_log_too() {
     let (disk, mut log) = new_log(dense());
     log.truncate_fully_and_start_at(Offset(5), T0).unwrap();
     let known = log.close_clean().unwrap();

@@ -103,7 +103,7 @@ fn each_lost_segment_is_damage_and_does_not_move_the_start() {
 }
 
 #[test]
-fn any_other_lost_file_costs_nothing() {
+fn losing_any_other_file_loses_no_data() {
     for is_compacted in [false, true] {
         let (disk, whole, known) = filled(is_compacted);
         let content = |log: &Log| {
@@ -122,7 +122,7 @@ fn any_other_lost_file_costs_nothing() {
 }
 
 #[test]
-fn a_lost_first_segment_cuts_nothing_without_checkpoints() {
+fn a_lost_first_segment_causes_no_truncation_without_checkpoints() {
     let (disk, whole, _) = filled(false);
     let disk = without(&disk, &format!("{:020}.", whole.log_start().0));
     let plan = plan_repair(&disk, &folder(), &Surroundings::default(), &mut |_| {}).unwrap();
@@ -197,7 +197,7 @@ fn an_adopted_log_keeps_its_gaps_and_accepts_no_others() {
 }
 
 #[test]
-fn retention_does_not_move_a_replicas_start_over_lost_records_that_may_be_young() {
+fn retention_does_not_move_a_replicas_start_past_lost_records_that_may_be_recent() {
     let config = LogConfig { retention_ms: Some(1000), ..small() };
     let (disk, mut log) = new_log(config.clone());
     for timestamp in [T0, T0 + 5000, T0 + 5000] {
@@ -213,7 +213,7 @@ fn retention_does_not_move_a_replicas_start_over_lost_records_that_may_be_young(
 }
 
 #[test]
-fn the_retention_of_an_earlier_release_or_of_kafka_is_no_loss() {
+fn segments_deleted_by_an_earlier_release_or_by_kafka_are_not_reported_lost() {
     let (disk, whole, known) = filled(false);
     let name = |first: i64| folder().join(format!("{COVERAGE}v1-{first:020}"));
     disk.rename(&name(whole.log_start().0), &name(0)).unwrap();

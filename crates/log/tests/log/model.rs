@@ -238,20 +238,20 @@ const APPEND: Step = Step::Append { count: 1, size: 10 };
 
 /// Regression: recovery treated an empty segment as durable although its directory entry was not synced.
 #[test]
-fn a_segment_begun_before_a_kill_keeps_its_name() {
+fn a_segment_created_before_a_kill_keeps_its_directory_entry() {
     run(&[APPEND, Step::Sync, Step::Roll, Step::Kill, APPEND, Step::Sync, Step::PowerCut]);
 }
 
 /// Regression: recovery synced new files but not their directory.
 #[test]
-fn a_log_begun_before_a_kill_keeps_its_name() {
+fn a_log_created_before_a_kill_keeps_its_directory_entry() {
     run(&[APPEND, Step::Kill, Step::PowerCut]);
 }
 
 /// Regression: recovery truncated a torn tail without a sync. After a roll, the torn bytes could reappear in the middle
 /// of the log.
 #[test]
-fn a_torn_tail_that_was_cut_stays_cut() {
+fn a_truncated_torn_tail_does_not_come_back() {
     for fates in 0..200 {
         run(&[APPEND, Step::Sync, APPEND, Step::Crash { fates }, Step::Roll, Step::PowerCut]);
     }

@@ -84,7 +84,7 @@ fn a_damaged_batch_takes_only_itself_out_of_service() {
 }
 
 #[test]
-fn a_start_after_a_crash_passes_damage() {
+fn recovery_continues_past_damage() {
     for byte in PLACES {
         let (disk, known, batch_bytes) = filled();
         let last = *bases(&disk).last().unwrap();
@@ -104,7 +104,7 @@ fn a_start_after_a_crash_passes_damage() {
 }
 
 #[test]
-fn a_log_whose_last_batch_is_damaged_takes_nothing() {
+fn a_log_whose_last_batch_is_damaged_rejects_appends() {
     for byte in PLACES {
         let (disk, known, batch_bytes) = filled();
         damage(&disk, BATCHES - 1, byte, batch_bytes);
@@ -157,7 +157,7 @@ fn a_durable_batch_with_a_wrong_base_offset_is_damaged() {
 }
 
 #[test]
-fn a_raised_epoch_is_damage_also_without_the_file_of_epochs() {
+fn a_raised_epoch_is_damage_even_without_the_epoch_checkpoint() {
     const EPOCH: u64 = 12;
     let (disk, known, batch_bytes) = filled();
     disk.run(&DiskTask::Unlink(folder().join("leader-epoch-checkpoint"))).unwrap();
@@ -195,7 +195,7 @@ fn a_segment_that_is_missing_or_too_short_loses_only_its_records() {
 }
 
 #[test]
-fn retention_goes_on_and_names_the_damage_that_it_removes() {
+fn retention_continues_and_records_the_damage_that_it_removes() {
     let (disk, known, batch_bytes) = filled();
     damage(&disk, 3, 90, batch_bytes);
     let config = LogConfig { retention_ms: Some(1000), ..small() };
@@ -217,7 +217,7 @@ fn retention_goes_on_and_names_the_damage_that_it_removes() {
 
 /// An unreadable batch must not block consumers that seek to a timestamp.
 #[test]
-fn searches_by_time_pass_over_damage() {
+fn timestamp_lookups_skip_damage() {
     let (disk, mut log) = new_log(small());
     for n in 0..20 {
         append(&mut log, &Spec { records: vec![(T0 + n, 100)], ..Spec::default() }).unwrap();

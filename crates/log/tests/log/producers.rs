@@ -240,7 +240,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 40, failure_persistence: None, ..Default::default() })]
 
     #[test]
-    fn producers_are_what_the_log_says(steps in prop::collection::vec(step(), 1..80)) {
+    fn producer_state_matches_the_batches(steps in prop::collection::vec(step(), 1..80)) {
         let (disk, log) = new_log(LogConfig { segment_bytes: 700, ..small() });
         let mut world = World { disk, log, events: Vec::new(), recovery_point: 0 };
         for step in &steps {

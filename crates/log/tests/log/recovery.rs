@@ -35,7 +35,7 @@ fn synced_to(end: i64) -> OpenKind {
 }
 
 #[test]
-fn a_tail_torn_at_any_byte_is_cut() {
+fn a_tail_torn_at_any_byte_is_truncated() {
     let (disk, log) = filled();
     let all = read_all(&log, Offset(0));
     let active = log_bases(&disk).pop().unwrap();
@@ -71,7 +71,7 @@ fn log_bases(disk: &MemoryDisk) -> Vec<i64> {
 }
 
 #[test]
-fn a_flipped_bit_beyond_the_recovery_point_cuts_and_below_it_is_damage() {
+fn a_flipped_bit_truncates_past_the_recovery_point_and_is_damage_below_it() {
     let (disk, log) = filled();
     let all = read_all(&log, Offset(0));
     let active = log_bases(&disk).pop().unwrap();
@@ -110,7 +110,7 @@ fn a_flipped_bit_beyond_the_recovery_point_cuts_and_below_it_is_damage() {
 }
 
 #[test]
-fn indexes_are_hints_whatever_is_in_them() {
+fn corrupt_indexes_do_not_change_reads() {
     let (disk, mut log) = filled();
     let all = read_all(&log, Offset(0));
     let known = log.close_clean().unwrap();
@@ -159,7 +159,7 @@ fn indexes_are_hints_whatever_is_in_them() {
 }
 
 #[test]
-fn damaged_snapshots_and_epochs_are_made_anew() {
+fn damaged_snapshots_and_epochs_are_rebuilt() {
     let (disk, mut log) = filled();
     let known = log.close_clean().unwrap();
     for name in ["leader-epoch-checkpoint", "00000000000000000090.snapshot"] {
@@ -172,7 +172,7 @@ fn damaged_snapshots_and_epochs_are_made_anew() {
 }
 
 #[test]
-fn a_folder_of_another_topic_is_refused() {
+fn a_directory_of_another_topic_is_rejected() {
     let (disk, log) = filled();
     drop(log);
     let other = LogIdentity { topic_id: Uuid([8; 16]), ..identity() };
@@ -196,7 +196,7 @@ fn opening_again_and_again_changes_nothing() {
 }
 
 #[test]
-fn a_clean_stop_says_nothing_about_what_it_did_not_close() {
+fn a_clean_stop_does_not_vouch_for_a_log_that_it_did_not_close() {
     let (disk, mut log) = new_log(LogConfig { segment_bytes: 1 << 20, ..small() });
     for _ in 0..5 {
         append(&mut log, &records(1, 60)).unwrap();
@@ -216,7 +216,7 @@ fn a_clean_stop_says_nothing_about_what_it_did_not_close() {
 }
 
 #[test]
-fn what_a_killed_process_left_in_the_page_cache_is_made_durable() {
+fn recovery_syncs_the_writes_of_a_killed_process() {
     let (disk, mut log) = new_log(small());
     for _ in 0..30 {
         append(&mut log, &records(1, 100)).unwrap();
@@ -244,7 +244,7 @@ fn a_log_that_was_synced_to_its_end_costs_no_sync_after_a_crash() {
 }
 
 #[test]
-fn a_gap_between_segments_is_a_loss_but_where_compaction_leaves_gaps() {
+fn a_gap_between_segments_is_data_loss_unless_compaction_can_explain_it() {
     let (disk, log) = filled();
     let all = log.log_end();
     let first = file(0, "log");

@@ -26,7 +26,7 @@ fn names(disk: &MemoryDisk, ending: &str) -> usize {
 }
 
 #[test]
-fn segments_go_when_their_newest_record_is_too_old() {
+fn segments_are_deleted_when_their_newest_record_is_too_old() {
     let config = LogConfig { retention_ms: Some(5000), ..one_batch_each() };
     let (disk, mut log) = ten_segments(config);
     let end = log.log_end();
@@ -69,7 +69,7 @@ fn a_largest_timestamp_below_the_base_timestamp_counts() {
 }
 
 #[test]
-fn segments_go_when_there_is_too_much() {
+fn segments_are_deleted_when_the_log_exceeds_retention_bytes() {
     let size = records(2, 100).bytes().len() as u64;
     let config = LogConfig { retention_bytes: Some(size * 3), ..one_batch_each() };
     let (_disk, mut log) = ten_segments(config);
@@ -80,7 +80,7 @@ fn segments_go_when_there_is_too_much() {
 }
 
 #[test]
-fn deleted_records_are_not_read_and_their_segments_go() {
+fn deleted_records_are_not_read_and_their_segments_are_removed() {
     let (disk, mut log) = ten_segments(one_batch_each());
     assert_eq!(log.delete_records(Offset(5), EndOffset(20)).unwrap(), Offset(5));
     assert_eq!(log.delete_records(Offset(3), EndOffset(20)).unwrap(), Offset(5));
@@ -100,7 +100,7 @@ fn deleted_records_are_not_read_and_their_segments_go() {
 }
 
 #[test]
-fn a_log_is_not_compacted_or_cut_while_a_segment_is_removed() {
+fn a_log_is_not_compacted_or_truncated_while_a_segment_is_removed() {
     let (disk, mut log) = ten_segments(LogConfig { cleanup_compact: true, ..one_batch_each() });
     sync(&mut log, &disk);
     let high_watermark = log.log_end();
@@ -115,7 +115,7 @@ fn a_log_is_not_compacted_or_cut_while_a_segment_is_removed() {
 }
 
 #[test]
-fn without_delete_only_what_is_before_the_start_goes() {
+fn without_the_delete_policy_only_segments_before_the_log_start_are_removed() {
     let config = LogConfig {
         cleanup_delete: false,
         retention_ms: Some(1),
@@ -150,7 +150,7 @@ fn truncation_drops_whole_batches_and_segments() {
 }
 
 #[test]
-fn a_sync_begun_before_a_truncation_says_nothing_about_what_came_after() {
+fn a_sync_begun_before_a_truncation_does_not_cover_later_appends() {
     let (disk, mut log) = ten_segments(one_batch_each());
     let plan = log.begin_sync().unwrap();
     log.truncate_to(EndOffset(4), T0).unwrap();
@@ -162,7 +162,7 @@ fn a_sync_begun_before_a_truncation_says_nothing_about_what_came_after() {
 }
 
 #[test]
-fn a_log_that_was_not_appended_to_for_a_minute_lets_go_of_what_it_holds() {
+fn a_log_releases_its_caches_after_a_minute_without_appends() {
     let (disk, mut log) = new_log(small());
     append(&mut log, &records(1, 10)).unwrap();
     sync(&mut log, &disk);

@@ -100,7 +100,7 @@ fn rot_in_a_closed_segment_is_found_though_it_was_verified_before() {
 }
 
 #[test]
-fn a_file_that_is_cut_is_found() {
+fn a_truncated_file_is_found() {
     let (disk, log) = filled();
     let file = disk.open(&log_file(0), OpenMode::ReadWrite).unwrap();
     let size = records(1, 100).bytes().len() as u64;
@@ -131,7 +131,7 @@ fn an_empty_log_has_nothing_to_scrub() {
 
 /// A reader trusts the index entries of a range that is marked as verified.
 #[test]
-fn an_index_that_leads_into_a_batch_is_found_before_anybody_follows_it() {
+fn an_index_entry_that_points_inside_a_batch_is_found_before_a_read_uses_it() {
     let (disk, mut log) = filled();
     let known = log.close_clean().unwrap();
     // Make the second entry point into the middle of a batch.
@@ -146,7 +146,7 @@ fn an_index_that_leads_into_a_batch_is_found_before_anybody_follows_it() {
 
 /// A batch boundary in the old segment may be in the middle of a batch in the new one.
 #[test]
-fn a_segment_that_was_compacted_meanwhile_is_checked_from_its_front() {
+fn a_segment_compacted_during_a_scrub_is_checked_from_its_start() {
     let (disk, mut log) = new_log(compacted());
     for n in 0..20 {
         let value = "v".repeat(100 + n);

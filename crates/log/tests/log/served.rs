@@ -293,7 +293,7 @@ proptest! {
 
 /// After a bit flips anywhere in any log file, the log serves every batch except the affected one.
 #[test]
-fn a_flipped_bit_anywhere_is_met() {
+fn a_flipped_bit_anywhere_is_detected() {
     let subject = subject(config(), 120);
     let wanted = if cfg!(debug_assertions) { 400 } else { 20_000 };
     let bits: usize = subject.batches.iter().map(|batch| batch.bytes.len() * 8).sum();
@@ -398,7 +398,7 @@ fn chunks_are_checked_one_by_one() {
 
 /// An index is rebuilt if an entry points into the middle of a batch, even if the bytes there look like a batch.
 #[test]
-fn an_index_that_leads_into_a_batch_is_made_anew() {
+fn an_index_that_points_inside_a_batch_is_rebuilt() {
     let config = LogConfig { segment_bytes: 1 << 20, ..config() };
     let (disk, mut log) = new_log(config.clone());
     append(&mut log, &records(1, 30)).unwrap();
@@ -449,7 +449,7 @@ fn an_index_that_leads_into_a_batch_is_made_anew() {
 
 /// If every batch has an index entry, the index points exactly at the first batch that exceeds the limit.
 #[test]
-fn a_read_takes_what_fits_however_dense_the_index() {
+fn a_read_returns_all_batches_that_fit_even_with_a_dense_index() {
     let config = LogConfig { segment_bytes: 1 << 20, index_interval_bytes: 1, ..small() };
     let (disk, mut log) = new_log(config.clone());
     for _ in 0..40 {
@@ -492,7 +492,7 @@ fn a_reader_of_single_batches_does_not_search_the_index() {
 /// The active segment's corrupt index is rebuilt only in memory. The file stays corrupt, and must not be trusted once
 /// the segment is closed.
 #[test]
-fn an_index_that_was_wrong_in_memory_is_not_believed_on_disk() {
+fn an_index_file_is_not_trusted_after_it_was_rebuilt_in_memory() {
     let config = LogConfig { segment_bytes: 4_000, index_interval_bytes: 100, ..small() };
     let (disk, mut log) = new_log(config.clone());
     for _ in 0..8 {

@@ -28,7 +28,7 @@ fn the_last_stable_offset_waits_for_the_first_open_transaction() {
 }
 
 #[test]
-fn a_log_that_was_cut_after_its_start_takes_new_transactions() {
+fn a_log_truncated_after_a_restart_accepts_new_transactions() {
     for kept in [0, 2] {
         let (disk, mut log) = new_log(small());
         for _ in 0..3 {
@@ -76,7 +76,7 @@ fn aborted_transactions_survive_rolls_and_restarts() {
 }
 
 #[test]
-fn no_damage_to_an_index_of_aborted_transactions_changes_an_answer() {
+fn a_damaged_transaction_index_never_changes_the_aborted_transactions() {
     let config = LogConfig { segment_bytes: 700, index_interval_bytes: 1, ..small() };
     let (disk, mut log) = new_log(config.clone());
     for sequence in 0..4 {
@@ -113,7 +113,7 @@ fn no_damage_to_an_index_of_aborted_transactions_changes_an_answer() {
 }
 
 #[test]
-fn a_reader_looks_once_for_the_aborts_of_a_segment_without_any() {
+fn a_segment_without_aborts_is_checked_for_them_only_once() {
     let config = LogConfig { segment_bytes: 350, ..small() };
     let (disk, mut log) = new_log(config.clone());
     for _ in 0..20 {
@@ -129,7 +129,7 @@ fn a_reader_looks_once_for_the_aborts_of_a_segment_without_any() {
 }
 
 #[test]
-fn what_breaks_the_rules_of_transactions_is_refused() {
+fn appends_that_break_the_transaction_rules_are_rejected() {
     let (_disk, mut log) = new_log(small());
     append(&mut log, &transactional(1, 0, 0, 1)).unwrap();
     let code = |result: Result<Appended, AppendError>| result.unwrap_err().code();
@@ -144,7 +144,7 @@ fn what_breaks_the_rules_of_transactions_is_refused() {
 }
 
 #[test]
-fn many_transactions_leave_the_last_stable_offset_right() {
+fn the_last_stable_offset_stays_correct_over_many_transactions() {
     let (_disk, mut log) = new_log(LogConfig { segment_bytes: 1 << 20, ..small() });
     for n in 0..600i32 {
         append(&mut log, &transactional(1, 0, n, 1)).unwrap();

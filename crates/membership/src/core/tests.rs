@@ -104,7 +104,7 @@ fn only_an_answered_heartbeat_extends_the_session() {
 }
 
 #[test]
-fn heartbeats_beside_a_join_extend_the_session() {
+fn heartbeats_during_a_join_extend_the_session() {
     let mut member = stable(settings());
     member.join(1_000, [("v1".into(), Bytes::new())]);
     let mut beat = |code: ErrorCode| {
@@ -132,7 +132,7 @@ fn a_removed_member_keeps_its_id_only_if_the_coordinator_knows_it() {
 }
 
 #[test]
-fn a_failed_sync_leads_to_a_join_and_a_missed_rebalance_to_a_loss() {
+fn a_failed_sync_rejoins_and_a_missed_rebalance_loses_the_assignment() {
     let mut member = joining(settings());
     assert_eq!(answer(&mut member, 0, ErrorCode::NotCoordinator), Ok(None));
     assert_eq!(answer(&mut member, 64_999, ErrorCode::NotCoordinator), Ok(None));
@@ -146,7 +146,7 @@ fn a_failed_sync_leads_to_a_join_and_a_missed_rebalance_to_a_loss() {
 }
 
 #[test]
-fn a_static_member_sends_no_farewell() {
+fn a_static_member_sends_no_leave_group() {
     let mut member = stable(settings());
     assert_eq!(member.leave(), Some(Call::Leave { group: "g".into(), member_id: "me".into() }));
     assert_eq!(member.leave(), None);

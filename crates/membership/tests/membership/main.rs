@@ -134,7 +134,7 @@ async fn a_member_that_is_cut_off_in_a_join_is_lost_after_a_session() {
 }
 
 #[tokio::test]
-async fn a_member_retries_passing_errors_and_reports_the_others() {
+async fn a_member_retries_transient_errors_and_reports_the_others() {
     let broker = broker();
     broker.refuse(Api::JoinGroup, ErrorCode::NotCoordinator, 1);
     broker.refuse(Api::SyncGroup, ErrorCode::RebalanceInProgress, 1);
@@ -157,7 +157,7 @@ async fn a_member_retries_passing_errors_and_reports_the_others() {
 }
 
 #[tokio::test]
-async fn a_static_member_returns_to_its_generation_and_fences_its_twin() {
+async fn a_static_member_returns_to_its_generation_and_fences_the_old_instance() {
     let broker = broker();
     let mut old = join(&broker, options().instance_id("i"), "a");
     let first = assigned(&mut old, "v1: a").await;
@@ -168,7 +168,7 @@ async fn a_static_member_returns_to_its_generation_and_fences_its_twin() {
 }
 
 #[tokio::test]
-async fn options_that_cannot_work_are_refused() {
+async fn invalid_options_are_rejected() {
     let broker = broker();
     for options in [
         options().heartbeat_interval(Duration::ZERO),

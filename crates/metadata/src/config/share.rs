@@ -102,7 +102,7 @@ mod tests {
     use crate::config::{Layers, ServerConfig};
 
     #[test]
-    fn a_start_is_read_in_each_form() {
+    fn each_form_of_share_auto_offset_reset_is_parsed() {
         for (text, expected) in [
             ("", ShareStart::Latest),
             ("Earliest", ShareStart::Earliest),

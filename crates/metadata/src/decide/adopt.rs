@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_topic_keeps_its_id_and_its_leaders_a_higher_epoch() {
+    fn an_adopted_topic_keeps_its_id_and_gets_higher_leader_epochs() {
         let mut world = world();
         world.run(Command::AdoptTopic(orders())).unwrap();
         let topic = world.image.topic_named("orders").unwrap().clone();
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_is_refused() {
+    fn invalid_adoptions_are_rejected() {
         let code = |world: &mut World, command: AdoptTopic| {
             let before = world.records.len();
             let error = world.run(Command::AdoptTopic(command)).unwrap_err();

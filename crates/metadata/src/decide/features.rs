@@ -160,7 +160,7 @@ mod tests {
     use crate::record::MemberRecord;
 
     #[test]
-    fn a_level_waits_for_a_controller_that_lacks_it() {
+    fn an_upgrade_is_rejected_while_a_controller_lacks_the_level() {
         let features = vec![(version::FEATURE.into(), FeatureRange { min_level: 1, max_level: 3 })];
         let policy = Policy { features, ..Policy::free() };
         let upgrade = |version_max| {

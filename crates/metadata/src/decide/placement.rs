@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn all_brokers_that_the_racks_allow_take_over_from_one_that_stops() {
+    fn a_stopped_brokers_leaderships_spread_over_all_brokers_that_the_racks_allow() {
         for (racks, each, heirs) in [(1, 6, 5), (1, 9, 8), (3, 2, 4), (3, 3, 6)] {
             for factor in [2, 3] {
                 let ids = (0..racks * each).map(BrokerId);
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fenced_broker_holds_but_does_not_lead() {
+    fn a_fenced_broker_gets_replicas_but_does_not_lead() {
         let mut fenced = broker(2);
         fenced.fenced = true;
         let image = image_with_brokers([broker(1), fenced]);
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn more_replicas_than_brokers_are_refused_in_kafkas_words() {
+    fn more_replicas_than_brokers_are_rejected_with_kafkas_message() {
         let image = image_with_brokers([broker(1)]);
         let error = Placer::new(&image, [0; 16]).check(5).unwrap_err();
         assert_eq!(error.code, ErrorCode::InvalidReplicationFactor);

@@ -202,7 +202,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn records_alone_make_the_image(steps in steps()) {
+    fn replaying_the_records_rebuilds_the_image(steps in steps()) {
         let mut world = World::default();
         for step in steps {
             let before = world.image.clone();
@@ -252,7 +252,7 @@ proptest! {
 }
 
 #[test]
-fn what_cannot_be_applied_is_refused() {
+fn records_that_cannot_be_applied_are_rejected() {
     use crate::image::ApplyError;
     use crate::record::{Kind, MetadataRecord, PartitionRecord};
     let image = Image::default();

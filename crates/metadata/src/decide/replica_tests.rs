@@ -197,7 +197,7 @@ fn a_replica_that_leaves_below_the_minimum_stays_eligible() {
 }
 
 #[test]
-fn two_replicas_go_on_with_one_unless_the_minimum_is_set() {
+fn two_replicas_continue_with_one_unless_min_isr_is_set() {
     Cluster::with(&[1, 2]).fence(&[1]).is("1,2 leader 2 isr 2");
     let mut cluster = Cluster::with(&[1, 2]);
     cluster.set("min.insync.replicas", "2").fence(&[1]).is("1,2 leader 2 isr 2 elr 1");
@@ -248,7 +248,7 @@ fn the_last_leader_returns_if_all_eligible_replicas_have_crashed() {
 }
 
 #[test]
-fn a_raised_durability_does_not_vouch_for_an_earlier_crash() {
+fn raising_durability_does_not_make_a_previously_crashed_replica_eligible() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     cluster.set("durability", "replicated").fence(&[1, 2]).set("durability", "fsync");
     let crashed = LoseDirectories {
@@ -264,7 +264,7 @@ fn a_raised_durability_does_not_vouch_for_an_earlier_crash() {
 }
 
 #[test]
-fn a_replica_of_a_failed_folder_is_not_elected_from_another_folder() {
+fn a_replica_of_a_failed_log_directory_is_not_elected_from_another_directory() {
     for restarts in [false, true] {
         let mut cluster = Cluster::with(&[1, 2, 3]);
         let failed = RegisterBroker { log_dirs: vec![OTHER_FOLDER], ..broker(3) };
@@ -280,7 +280,7 @@ fn a_replica_of_a_failed_folder_is_not_elected_from_another_folder() {
 }
 
 #[test]
-fn a_damaged_replica_is_given_up_only_while_another_is_in_sync() {
+fn a_damaged_replica_is_discarded_only_while_another_is_in_sync() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     cluster
         .assign(3, Uuid::LOST)
@@ -356,7 +356,7 @@ fn a_replica_that_was_in_sync_loses_its_rank_with_its_disk() {
 
 /// Release 0.1.1 elects any replica listed in `last_known_elr`, even if unclean elections are disabled.
 #[test]
-fn the_stored_order_of_former_replicas_names_no_broker() {
+fn formerly_in_sync_replicas_are_stored_as_negative_ids() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     cluster.set("min.insync.replicas", "1").fence(&[1, 2, 3]).unfence(1).unfence(2);
     assert_eq!(cluster.state().last_known_elr, ids(&[3, -3, -2]));
@@ -405,7 +405,7 @@ fn the_replication_factor_changes_only_if_that_is_allowed() {
 }
 
 #[test]
-fn a_cancel_returns_to_the_first_replicas_also_after_another_target() {
+fn a_cancel_restores_the_original_replicas_even_after_a_second_target() {
     let mut cluster = Cluster::with(&[1, 2]);
     cluster.reassign(&[1, 3]).reassign(&[1, 3]).is("1,3,2 +3 -2 leader 1 isr 1,2");
     cluster.reassign(&[1, 4]).is("1,4,2 +4 -2 leader 1 isr 1,2");
@@ -432,7 +432,7 @@ fn a_cancel_does_not_fall_back_to_a_last_leader_that_has_crashed() {
 }
 
 #[test]
-fn a_cancel_leaves_as_many_copies_as_the_minimum_promises() {
+fn a_cancel_must_leave_at_least_min_isr_copies() {
     let mut cluster = Cluster::with(&[1, 2]);
     cluster.set("min.insync.replicas", "2").reassign(&[3, 4]).in_sync(&[1, 2, 3]).fence(&[2]);
     assert_eq!(cluster.cancel().err(), Some(ErrorCode::InvalidReplicaAssignment));
@@ -521,7 +521,7 @@ fn a_missing_only_copy_leads_again_when_its_disk_or_its_files_return() {
 }
 
 #[test]
-fn an_only_copy_whose_folder_was_not_told_may_be_in_the_missing_one() {
+fn an_only_copy_without_a_reported_log_directory_may_be_in_the_missing_one() {
     let (mut cluster, first) = (Cluster::with(&[1]), broker(2).log_dirs[0]);
     cluster.restart_with(2, &[first, OTHER_FOLDER]).reassign(&[2]).in_sync(&[1, 2]);
     assert_eq!(cluster.state().directories, [Uuid::ZERO]);

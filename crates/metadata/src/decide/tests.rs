@@ -139,7 +139,7 @@ fn a_request_may_succeed_in_part() {
 }
 
 #[test]
-fn names_are_judged_in_kafkas_words() {
+fn invalid_topic_names_get_kafkas_messages() {
     let message = |name: &str| check_topic_name(name).unwrap_err().message.unwrap();
     assert_eq!(message(""), "Topic name is invalid: the empty string is not allowed");
     assert_eq!(message(".."), "Topic name is invalid: '..' is not allowed");
@@ -159,7 +159,7 @@ fn names_are_judged_in_kafkas_words() {
 }
 
 #[test]
-fn validation_alone_changes_nothing() {
+fn validate_only_changes_nothing() {
     let mut world = one_broker();
     let topics = vec![create("a"), create("b c")];
     let reply = world.run(Command::CreateTopics(CreateTopics { topics, validate_only: true }));
@@ -172,7 +172,7 @@ fn validation_alone_changes_nothing() {
 }
 
 #[test]
-fn bounds_hold_at_their_edge() {
+fn limits_are_enforced_at_their_exact_values() {
     let mut world = one_broker();
     let wide = |partitions| NewTopic { partitions, ..create("wide") };
     let error = world.run(create_all(vec![wide(10_001)])).unwrap_err();
@@ -202,7 +202,7 @@ fn bounds_hold_at_their_edge() {
 }
 
 #[test]
-fn topics_that_names_fall_upon_keep_their_partitions() {
+fn internal_topics_cannot_gain_partitions() {
     let mut world = one_broker();
     for name in ["__consumer_offsets", "__transaction_state", "__share_group_state", "orders"] {
         world.run(create_all(vec![create(name)])).unwrap();
@@ -331,7 +331,7 @@ fn change(name: &str, op: ConfigOp, value: Option<&str>) -> ConfigChange {
 }
 
 #[test]
-fn configs_change_step_by_step() {
+fn configs_can_be_altered_incrementally() {
     let policy = Policy { configs: Arc::new(SomeRules), ..Policy::free() };
     let mut world = one_broker();
     world.run(create_all(vec![create("a")])).unwrap();
@@ -400,7 +400,7 @@ fn configs_change_step_by_step() {
 }
 
 #[test]
-fn the_older_call_replaces_everything() {
+fn legacy_alter_configs_replaces_all_configs() {
     let mut world = one_broker();
     let mut topic = create("a");
     topic.configs = vec![("x".into(), Some("1".into())), ("y".into(), Some("2".into()))];
@@ -531,7 +531,7 @@ fn leaders_move_when_a_broker_goes_and_come_back_with_it() {
 }
 
 #[test]
-fn a_topic_has_all_its_replicas_although_a_broker_is_away() {
+fn a_topic_gets_all_its_replicas_although_a_broker_is_fenced() {
     let mut world = World {
         image: image_with_brokers([broker(1), broker(2), broker(3), broker(4)]),
         ..World::default()
@@ -615,7 +615,7 @@ fn with_a_smaller_minimum_only_replicas_in_sync_are_eligible() {
 }
 
 #[test]
-fn a_broker_that_returns_with_an_empty_folder_is_not_elected() {
+fn a_broker_that_returns_with_an_empty_log_directory_is_not_elected() {
     let mut two = broker(2);
     two.log_dirs.push(Uuid([0x77; 16]));
     let mut world =
@@ -660,7 +660,7 @@ fn a_broker_that_returns_with_an_empty_folder_is_not_elected() {
 }
 
 #[test]
-fn another_broker_leads_what_a_failed_folder_holds() {
+fn another_broker_leads_the_partitions_of_a_failed_log_directory() {
     let (first, second) = (Uuid([0x66; 16]), Uuid([0x77; 16]));
     let mut two = broker(2);
     two.log_dirs = vec![first, second];
@@ -710,7 +710,7 @@ fn another_broker_leads_what_a_failed_folder_holds() {
 }
 
 #[test]
-fn a_folder_that_took_the_place_of_a_lost_one_has_no_eligible_replicas() {
+fn a_log_directory_that_replaced_a_lost_one_has_no_eligible_replicas() {
     let mut world = World { image: image_with_brokers([broker(1), broker(2)]), ..World::default() };
     for (name, replicas) in [("shared", &[1, 2][..]), ("only", &[1])] {
         world.run(create_all(vec![on(name, replicas)])).unwrap();
@@ -759,7 +759,7 @@ fn producer_ids_come_in_blocks_and_never_twice() {
 }
 
 #[test]
-fn features_go_up_by_default_and_down_on_purpose() {
+fn a_feature_downgrade_must_be_requested_explicitly() {
     let range = crate::image::FeatureRange { min_level: 0, max_level: 2 };
     let policy = Policy { features: vec![("group.version".into(), range)], ..Policy::free() };
     let mut world = World::default();

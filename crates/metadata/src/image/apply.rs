@@ -468,7 +468,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_are_records_or_refused(bytes in vec(any::<u8>(), 0..200)) {
+        fn decoding_arbitrary_bytes_never_panics(bytes in vec(any::<u8>(), 0..200)) {
             let _ = MetadataEntry::decode(bytes.as_slice());
         }
     }

@@ -51,7 +51,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_id_makes_room() {
+    fn the_oldest_id_is_evicted_first() {
         let mut deleted = DeletedTopics::default();
         (0..=DELETED_TOPICS_KEPT).chain([5]).for_each(|number| deleted.insert(id(number)));
         assert!(!deleted.contains(id(0)) && deleted.contains(id(1)));

@@ -212,7 +212,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_last_of_several_configs_of_a_name_holds() {
+    fn the_last_value_of_a_repeated_config_wins() {
         let set = |name: &'static str, value: Option<&'static str>| {
             (Str::from_static(name), value.map(Str::from_static))
         };

@@ -302,7 +302,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn special_timestamps_come_with_their_versions() {
+    fn each_special_timestamp_needs_its_minimum_version() {
         assert_eq!(Target::parse(-3, 6), None);
         assert_eq!(Target::parse(-3, 7), Some(Target::MaxTimestamp));
         assert_eq!(Target::parse(-6, 10), None);

@@ -138,14 +138,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn more_items_than_a_command_takes_are_refused() {
+    fn more_items_than_fit_in_a_command_are_rejected() {
         assert_eq!(refusal_of_size(ANSWERED_MAX), None);
         let refusal = refusal_of_size(ANSWERED_MAX + 1).map(|(code, _)| code);
         assert_eq!(refusal, Some(ErrorCode::PolicyViolation));
     }
 
     #[test]
-    fn no_time_at_all_is_over_at_once() {
+    fn a_zero_or_negative_timeout_expires_at_once() {
         assert_eq!(refusal_at_once(1, 1), None);
         for timeout_ms in [0, -1] {
             assert_eq!(refusal_at_once(1, timeout_ms), Some((ErrorCode::RequestTimedOut, None)));
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_three_times_is_repeated_once() {
+    fn an_item_that_occurs_three_times_is_reported_once() {
         let twice: Vec<_> = repeated([1, 2, 1, 3, 1].into_iter()).into_iter().collect();
         assert_eq!(twice, [1]);
     }

@@ -49,7 +49,7 @@ mod tests {
     }
 
     #[test]
-    fn the_dirtiest_above_its_least_ratio_is_next() {
+    fn the_dirtiest_log_above_its_minimum_ratio_is_next() {
         let logs = [("clean", candidate(10, 0)), ("half", candidate(5, 5))];
         assert_eq!(choose(logs), None, "a ratio of just the least one is not above it");
         let dirty = ("dirty", candidate(4, 6));
@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn what_waits_for_too_long_is_due_at_any_ratio() {
+    fn an_overdue_log_is_compacted_at_any_ratio() {
         let late = ("late", overdue(candidate(99, 1)));
         assert_eq!(choose([late]), Some("late"));
         assert_eq!(choose([late, ("dirty", candidate(1, 9))]), Some("dirty"));
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wanted_comes_first() {
+    fn a_requested_compaction_comes_first() {
         let wanted = ("wanted", Candidate { is_wanted: true, ..candidate(99, 1) });
         assert_eq!(choose([("dirty", candidate(0, 9)), wanted]), Some("wanted"));
         let empty = ("empty", Candidate { is_wanted: true, ..candidate(99, 0) });

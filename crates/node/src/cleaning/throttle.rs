@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_taken_too_much_is_paid_back() {
+    fn excess_bytes_are_paid_back() {
         let mut throttle = Throttle::default();
         throttle.tick(100.0, 5_000);
         assert!(throttle.left_bytes().is_none(), "no time has passed");
@@ -58,7 +58,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_saved_up() {
+    fn unused_allowance_does_not_accumulate() {
         let mut throttle = Throttle::default();
         throttle.tick(100.0, 0);
         throttle.tick(100.0, 1_000_000);
@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_no_end_is_behind() {
+    fn cleaners_that_stay_busy_for_long_are_behind() {
         let (began, late) = (5_000, 5_000 + YIELDS_MS_MAX);
         assert!(!are_behind(late, began, None) && are_behind(late + 1, began, None));
         // This cleaning has just begun, but the cleaners have had a backlog all along.

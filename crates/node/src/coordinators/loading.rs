@@ -123,7 +123,7 @@ mod tests {
     use headwater_types::EndOffset;
 
     #[test]
-    fn what_was_deleted_while_it_was_read_is_no_reason_to_give_up() {
+    fn loading_is_retried_if_records_are_deleted_meanwhile() {
         let gone = ReadError::OutOfRange { offset: Offset(3), start: Offset(5), end: EndOffset(9) };
         let error = load_error(&ReadFailure::Partition(PartitionError::Read(gone)));
         assert!(matches!(error, LoadError::Later), "{error:?}");

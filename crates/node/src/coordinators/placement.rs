@@ -108,7 +108,7 @@ mod tests {
 
     /// The expected partitions were observed in the offsets topic of Apache Kafka 4.3.1.
     #[test]
-    fn groups_fall_where_kafka_puts_them() {
+    fn groups_map_to_the_same_partitions_as_in_kafka() {
         for (group, partition) in
             [("classicg", 19), ("newg", 13), ("orders-processor", 44), ("a-longer-group", 29)]
         {

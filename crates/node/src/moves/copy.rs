@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_piece_is_void_if_the_replica_is_cut_before_its_bytes_are_read() {
+    fn a_chunk_is_ignored_if_the_replica_is_truncated_before_its_bytes_are_read() {
         let disk: Arc<dyn Disk> = Arc::new(MemoryDisk::new());
         let [from, to] = [("/from", 200), ("/to", 201)].map(|(path, id)| {
             let options = FolderOptions::new(BrokerId(1), None, Uuid([id; 16]));

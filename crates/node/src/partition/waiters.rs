@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reader_is_woken_once_until_it_has_looked() {
+    fn a_reader_is_woken_once_until_it_registers_again() {
         let mut waiters = Waiters::default();
         waiters.add_reader(ticket(1));
         waiters.add_reader(ticket(1));

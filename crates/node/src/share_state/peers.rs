@@ -205,7 +205,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_lane_waits_for_the_shell_although_its_requests_run_out_of_time() {
+    fn a_lane_stays_busy_until_the_shell_responds_even_after_a_timeout() {
         let (peers, mut out) = (SharePeers::default(), Outbox::new());
         let mut advance = |monotonic_ms, requests| {
             for _ in 0..requests {

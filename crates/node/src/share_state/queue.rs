@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_joins_one_group_and_kind_and_keeps_the_order_of_each_partition() {
+    fn a_request_batches_one_group_and_kind_and_keeps_the_order_of_each_partition() {
         let mut queue = Queue::default();
         add(&mut queue, "a", 0, READ);
         add(&mut queue, "b", 1, READ);
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn pauses_double_until_the_deadline_ends_the_operation() {
+    fn the_backoff_doubles_until_the_operation_times_out() {
         let mut queue = Queue::default();
         add(&mut queue, "a", 0, READ);
         let (mut now_ms, mut tries) = (0, Vec::new());

@@ -132,7 +132,7 @@ fn without_transactions_none_is_listed_or_described() {
 }
 
 #[test]
-fn every_partition_has_the_leader_that_it_should_have() {
+fn no_election_is_needed_if_every_partition_has_its_preferred_leader() {
     use elect_leaders::{ElectLeadersRequest, TopicPartitions};
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
@@ -180,7 +180,7 @@ fn every_partition_has_the_leader_that_it_should_have() {
 }
 
 #[test]
-fn a_topic_id_decides_over_a_name() {
+fn a_topic_id_takes_precedence_over_a_name() {
     let mut broker = Broker::start();
     let id = create(&mut broker, "t", 1, &[]);
     let ask = |broker: &mut Broker, version, name: &str, topic_id| {

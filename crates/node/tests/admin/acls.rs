@@ -107,7 +107,7 @@ fn only_super_users_pass_until_the_metadata_has_caught_up() {
 }
 
 #[test]
-fn cve_2026_112375_a_config_is_not_checked_for_a_stranger() {
+fn cve_2026_112375_a_config_is_not_validated_for_an_unauthorized_client() {
     use incremental_alter_configs::*;
     let mut broker = Broker::start_with(Options::with_acls());
     let alice = broker.connect_as(ALICE);

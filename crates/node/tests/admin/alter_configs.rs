@@ -112,7 +112,7 @@ fn every_kind_of_resource_can_be_altered() {
 }
 
 #[test]
-fn every_way_to_fail_has_kafkas_code_and_words() {
+fn every_failure_has_kafkas_code_and_message() {
     let mut broker = Broker::start();
     for name in ["a", "b", "c", "d", "e", "f"] {
         create(&mut broker, name, 1, &[]);
@@ -199,7 +199,7 @@ fn every_way_to_fail_has_kafkas_code_and_words() {
 }
 
 #[test]
-fn a_logger_that_is_not_there_cannot_be_set() {
+fn an_unknown_logger_cannot_be_set() {
     let mut broker = Broker::start();
     let asked = request(vec![resource(LOGGER, "1", &[("kafka.log", SET, Some("DEBUG"))])]);
     let response = broker.ask(1, &asked);
@@ -239,7 +239,7 @@ fn validating_only_changes_nothing() {
 }
 
 #[test]
-fn a_silent_controller_is_waited_for_as_long_as_configured() {
+fn the_request_times_out_as_configured_if_the_controller_does_not_reply() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
     broker.controller_answers = false;
@@ -260,7 +260,7 @@ fn a_silent_controller_is_waited_for_as_long_as_configured() {
 }
 
 #[test]
-fn too_many_resources_are_refused_with_a_bounded_answer() {
+fn too_many_resources_are_rejected_with_a_bounded_response() {
     let mut broker = Broker::start();
     let wide = [("retention.ms", SET, Some("1")); 20_001];
     let response = broker.ask(1, &request(vec![resource(TOPIC, "t", &wide)]));
@@ -309,7 +309,7 @@ fn replace(
 }
 
 #[test]
-fn the_older_request_replaces_all_that_is_set() {
+fn legacy_alter_configs_replaces_all_configs() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[("retention.ms", "1"), ("cleanup.policy", "compact")]);
     let change: &[_] = &[("retention.ms", Some("2"))];
@@ -323,7 +323,7 @@ fn the_older_request_replaces_all_that_is_set() {
 }
 
 #[test]
-fn the_older_request_fails_with_kafkas_codes_and_words() {
+fn legacy_alter_configs_fails_with_kafkas_codes_and_messages() {
     let mut broker = Broker::start();
     for name in ["a", "b"] {
         create(&mut broker, name, 1, &[]);
@@ -359,7 +359,7 @@ fn the_older_request_fails_with_kafkas_codes_and_words() {
 }
 
 #[test]
-fn a_new_expiry_of_producers_holds_for_old_partitions_and_after_a_restart() {
+fn a_new_producer_id_expiration_applies_to_old_partitions_and_after_a_restart() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
     let known_after_a_second = |broker: &mut Broker, id| {

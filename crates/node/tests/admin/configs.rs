@@ -75,7 +75,7 @@ fn some(text: &str) -> Option<String> {
 }
 
 #[test]
-fn a_value_is_told_with_where_it_comes_from() {
+fn a_value_is_described_with_its_source() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[("retention.ms", "6000")]);
     set(&mut broker, ConfigResourceKind::Broker, "", ("log.retention.ms", "88888"));
@@ -155,7 +155,7 @@ fn no_keys_and_an_empty_list_of_keys_both_mean_all() {
 }
 
 #[test]
-fn synonyms_and_documentation_are_told_to_those_who_ask() {
+fn synonyms_and_documentation_are_included_only_on_request() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
     let ask = |broker: &mut Broker, synonyms, documentation| -> DescribeConfigsResourceResult {
@@ -183,7 +183,7 @@ fn told(results: &[DescribeConfigsResult]) -> Vec<Outcome> {
 }
 
 #[test]
-fn resources_that_are_not_there_have_kafkas_code_and_words() {
+fn unknown_resources_get_kafkas_code_and_message() {
     let mut broker = Broker::start();
     let results = describe(
         &mut broker,
@@ -219,7 +219,7 @@ fn resources_that_are_not_there_have_kafkas_code_and_words() {
 }
 
 #[test]
-fn one_kind_that_does_not_exist_spoils_the_whole_request() {
+fn one_unknown_resource_type_fails_the_whole_request() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
     for kind in [0, 1, 3, 99, -1] {
@@ -230,7 +230,7 @@ fn one_kind_that_does_not_exist_spoils_the_whole_request() {
 }
 
 #[test]
-fn a_request_for_the_same_topic_over_and_over_is_cut_off() {
+fn a_request_that_repeats_a_topic_gets_a_bounded_response() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
     let asked = (0..20_000).map(|_| resource(TOPIC, "t", None)).collect();
@@ -275,7 +275,7 @@ fn resources_are_listed_by_kind() {
 }
 
 #[test]
-fn what_is_good_is_told_without_words() {
+fn a_successful_result_has_an_empty_error_message() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
     let results = describe(&mut broker, vec![resource(TOPIC, "t", None)]);

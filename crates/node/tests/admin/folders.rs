@@ -54,7 +54,7 @@ fn held(result: &DescribeLogDirsResult) -> Vec<(String, i32, i64)> {
 }
 
 #[test]
-fn folders_tell_what_they_hold_and_how_full_they_are() {
+fn log_directories_report_their_partitions_and_disk_usage() {
     let mut broker = Broker::start();
     create(&mut broker, "b", 1, &[]);
     create(&mut broker, "a", 2, &[]);
@@ -70,7 +70,7 @@ fn folders_tell_what_they_hold_and_how_full_they_are() {
 }
 
 #[test]
-fn only_what_is_asked_for_and_held_is_listed() {
+fn only_requested_local_partitions_are_listed() {
     let mut broker = Broker::start();
     create(&mut broker, "a", 3, &[]);
     let asked: &[(&str, &[i32])] = &[("a", &[2, 0, 2, 9]), ("nope", &[0])];
@@ -81,7 +81,7 @@ fn only_what_is_asked_for_and_held_is_listed() {
 }
 
 #[test]
-fn each_folder_is_told_by_itself() {
+fn each_log_directory_is_described_separately() {
     let mut broker = Broker::start_with(Options { folders: 2, ..Options::default() });
     create(&mut broker, "a", 4, &[]);
     let results = described(&mut broker, 5, None);
@@ -118,7 +118,7 @@ fn moved(broker: &mut Broker, wishes: &[(&str, &str, &[i32])]) -> Vec<(String, i
 }
 
 #[test]
-fn too_many_wishes_are_refused_with_a_bounded_answer() {
+fn too_many_moves_are_rejected_with_a_bounded_response() {
     let mut broker = Broker::start();
     create(&mut broker, "a", 1, &[]);
     let many: Vec<i32> = (0..30_000).collect();
@@ -128,7 +128,7 @@ fn too_many_wishes_are_refused_with_a_bounded_answer() {
 }
 
 #[test]
-fn a_replica_may_be_wanted_in_any_folder_of_the_broker() {
+fn a_replica_can_move_to_any_log_directory_of_the_broker() {
     let mut broker = Broker::start_with(Options { folders: 2, ..Options::default() });
     create(&mut broker, "a", 1, &[]);
     let results = described(&mut broker, 5, None);
@@ -198,7 +198,7 @@ fn try_create(broker: &mut Broker, name: &str, replicas: i16) -> (ErrorCode, Opt
 }
 
 #[test]
-fn a_cordoned_folder_gets_no_new_replicas() {
+fn a_cordoned_log_directory_gets_no_new_replicas() {
     let mut broker = Broker::start_with(Options { folders: 2, ..Options::default() });
     create(&mut broker, "a", 2, &[]);
     assert_eq!(cordon(&mut broker, "/logs-1").0, ErrorCode::None);
@@ -217,7 +217,7 @@ fn a_cordoned_folder_gets_no_new_replicas() {
 }
 
 #[test]
-fn a_broker_whose_folders_are_all_cordoned_is_given_nothing() {
+fn a_broker_whose_log_directories_are_all_cordoned_gets_no_new_replicas() {
     for all in ["*", "/logs-0,/logs-1"] {
         let mut broker = Broker::start_with(Options { folders: 2, ..Options::default() });
         create(&mut broker, "a", 1, &[]);
@@ -247,7 +247,7 @@ fn a_broker_whose_folders_are_all_cordoned_is_given_nothing() {
 }
 
 #[test]
-fn only_folders_of_the_broker_can_be_cordoned() {
+fn only_the_brokers_own_log_directories_can_be_cordoned() {
     let mut broker = Broker::start();
     let words = "requirement failed: All entries in cordoned.log.dirs must be present in log.dirs \
                  or log.dir. Missing entries : /nope";

@@ -154,7 +154,7 @@ fn no_other_api_is_answered_before_the_login() {
 }
 
 #[test]
-fn sasl_requests_are_out_of_place_without_a_login_and_after_it() {
+fn sasl_requests_are_illegal_without_a_sasl_listener_and_after_the_login() {
     let check = |broker: &mut Broker, principal: &str| {
         assert_eq!(shake_hands(broker, Mechanism::Plain), ErrorCode::IllegalSaslState);
         assert_eq!(
@@ -209,7 +209,7 @@ fn a_session_ends_unless_the_client_renews_it() {
 }
 
 #[test]
-fn a_renewal_keeps_the_principal_and_the_mechanism() {
+fn reauthentication_cannot_change_the_principal_or_the_mechanism() {
     let mut broker = Broker::start();
     assert_eq!(alter(&mut broker, &[], vec![upsertion("alice", 1, 4096)]), [0]);
     for other in [user(Mechanism::Plain, "bob"), user(SCRAM, "alice")] {

@@ -161,7 +161,7 @@ fn a_check_only_reports() {
 }
 
 #[test]
-fn few_probes_wait_and_only_until_their_deadline() {
+fn waiting_probes_are_limited_in_number_and_time_out() {
     let broker = &mut Broker::start();
     let check = MirrorRequest { timeout_ms: 1_000, ..with_settings(action::CHECK, &SETTINGS) };
     let connections = [(); 8].map(|()| broker.connect());
@@ -223,7 +223,7 @@ impl Authorizer for Denying {
 }
 
 #[test]
-fn each_action_needs_its_right() {
+fn each_action_needs_its_permission() {
     let denying = Arc::new(Denying::default());
     let broker =
         &mut Broker::start_with(Options { authorizer: denying.clone(), ..Options::default() });

@@ -55,7 +55,7 @@ fn expected(topics: &[(&str, ErrorCode, &[i32])], next: Option<(&str, i32)>) -> 
 }
 
 #[test]
-fn topics_come_in_the_order_of_their_names_each_once() {
+fn topics_are_sorted_by_name_and_deduplicated() {
     let mut broker = Broker::start();
     create(&mut broker, "b", 1, &[]);
     let id = create(&mut broker, "a", 2, &[]);
@@ -114,7 +114,7 @@ fn pages_are_as_long_as_asked_and_end_where_the_next_begins() {
 }
 
 #[test]
-fn a_cursor_that_does_not_fit_is_refused_with_every_topic() {
+fn an_invalid_cursor_fails_every_topic() {
     let mut broker = Broker::start();
     create(&mut broker, "a", 1, &[]);
     for (topics, cursor) in [(&["b", "a"][..], ("aa", 1)), (&["a"][..], ("a", -1))] {
@@ -126,7 +126,7 @@ fn a_cursor_that_does_not_fit_is_refused_with_every_topic() {
 }
 
 #[test]
-fn the_broker_has_a_limit_of_its_own() {
+fn the_broker_also_limits_the_page_size() {
     let mut broker = Broker::start_with(Options {
         settings: vec![("max.request.partition.size.limit", "3")],
         ..Options::default()
@@ -214,7 +214,7 @@ fn reassign(
 }
 
 #[test]
-fn a_partition_may_stay_where_it_is() {
+fn a_reassignment_to_the_same_replicas_succeeds_and_invalid_ones_fail() {
     let mut broker = Broker::start();
     create(&mut broker, "a", 1, &[]);
     assert_eq!(reassign(&mut broker, "a", 0, Some(&[1])), (ErrorCode::None, None));

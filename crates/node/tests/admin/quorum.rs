@@ -98,7 +98,7 @@ fn any_other_partition_is_unknown() {
 }
 
 #[test]
-fn without_a_leader_there_is_nothing_to_tell_yet() {
+fn a_quorum_without_a_leader_returns_leader_not_available() {
     let response = ask(QuorumStatus::default(), &[("__cluster_metadata", &[0])]);
     assert_eq!(code(response.error_code), ErrorCode::LeaderNotAvailable);
 }

@@ -84,7 +84,7 @@ fn records_are_deleted_up_to_the_high_watermark() {
 }
 
 #[test]
-fn what_was_deleted_stays_deleted_after_a_crash() {
+fn deleted_records_stay_deleted_after_a_crash() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
     produce(&mut broker, "t", 0, 10);
@@ -101,7 +101,7 @@ fn what_was_deleted_stays_deleted_after_a_crash() {
 }
 
 #[test]
-fn checkpoints_collected_before_are_not_written_over_it() {
+fn a_concurrent_older_checkpoint_does_not_overwrite_the_new_log_start() {
     const DELETIONS: i64 = 2_000;
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
@@ -127,7 +127,7 @@ fn checkpoints_collected_before_are_not_written_over_it() {
 }
 
 #[test]
-fn where_it_cannot_be_written_down_records_do_not_count_as_deleted() {
+fn a_deletion_fails_if_its_checkpoint_cannot_be_written() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
     produce(&mut broker, "t", 0, 10);
@@ -172,7 +172,7 @@ pub(crate) fn producers(
 }
 
 #[test]
-fn the_producers_of_a_partition_are_told() {
+fn the_producers_of_a_partition_are_described() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 2, &[]);
     produce(&mut broker, "t", 0, 1);
@@ -190,7 +190,7 @@ fn the_producers_of_a_partition_are_told() {
 }
 
 #[test]
-fn a_request_for_the_producers_of_too_much_is_refused_with_a_bounded_answer() {
+fn describe_producers_rejects_too_many_partitions_with_a_bounded_response() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
     let many: Vec<i32> = (0..50_000).collect();
@@ -200,7 +200,7 @@ fn a_request_for_the_producers_of_too_much_is_refused_with_a_bounded_answer() {
 }
 
 #[test]
-fn producers_of_what_is_not_there_have_kafkas_code_and_words() {
+fn describe_producers_for_unknown_partitions_has_kafkas_codes_and_messages() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
     let topics = producers(&mut broker, &[("t", &[9]), ("nope", &[0]), ("bad name", &[0])]);

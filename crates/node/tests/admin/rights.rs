@@ -31,7 +31,7 @@ fn broker() -> (Broker, Arc<Denying>, Uuid) {
 }
 
 #[test]
-fn topics_are_created_widened_and_deleted_by_those_who_may() {
+fn creating_topics_adding_partitions_and_deleting_topics_need_permission() {
     let (mut broker, authorizer, id) = broker();
     *authorizer.denied.lock() = vec![Operation::Create, Operation::Alter, Operation::Delete];
     let topic = create_topics::CreatableTopic {
@@ -83,7 +83,7 @@ fn topics_are_created_widened_and_deleted_by_those_who_may() {
 }
 
 #[test]
-fn a_new_topics_configs_are_for_those_who_may_see_them() {
+fn a_new_topics_configs_are_returned_only_with_describe_configs_permission() {
     let (mut broker, authorizer, _) = broker();
     *authorizer.denied.lock() = vec![Operation::DescribeConfigs];
     let topic = create_topics::CreatableTopic {
@@ -99,7 +99,7 @@ fn a_new_topics_configs_are_for_those_who_may_see_them() {
 }
 
 #[test]
-fn configs_have_an_error_for_each_kind() {
+fn each_config_resource_type_has_its_authorization_error() {
     let (mut broker, authorizer, _) = broker();
     *authorizer.denied.lock() = vec![Operation::DescribeConfigs, Operation::AlterConfigs];
     use ErrorCode::{
@@ -145,7 +145,7 @@ fn configs_have_an_error_for_each_kind() {
 }
 
 #[test]
-fn the_state_of_broker_and_cluster_is_for_those_who_may_see_it() {
+fn broker_and_cluster_apis_need_permission() {
     let (mut broker, authorizer, _) = broker();
     *authorizer.denied.lock() = vec![
         Operation::Describe,

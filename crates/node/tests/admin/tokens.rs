@@ -104,7 +104,7 @@ fn a_token_is_renewed_up_to_its_lifetime_and_removed_afterwards() {
 }
 
 #[test]
-fn the_owner_ends_a_token_at_once() {
+fn the_owner_can_expire_a_token_at_once() {
     let broker = &mut start();
     let hmac = by(broker, "alice").ask(1, &CreateDelegationTokenRequest::default()).hmac;
     let request =
@@ -119,7 +119,7 @@ fn the_owner_ends_a_token_at_once() {
 }
 
 #[test]
-fn the_tokens_of_other_users_need_rights() {
+fn the_tokens_of_other_users_need_permissions() {
     let broker = &mut start();
     assert_eq!(
         code(create(by(broker, "spark"), "User").error_code),

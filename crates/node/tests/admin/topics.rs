@@ -52,7 +52,7 @@ fn told(topics: &[CreatableTopicResult]) -> Vec<Outcome> {
 }
 
 #[test]
-fn every_way_to_fail_has_kafkas_code_and_words() {
+fn every_failure_has_kafkas_code_and_message() {
     let mut broker = Broker::start();
     create(&mut broker, "there", 1, &[]);
     create(&mut broker, "a.b", 1, &[]);
@@ -197,7 +197,7 @@ fn validating_only_creates_nothing() {
 }
 
 #[test]
-fn what_the_controller_does_not_decide_in_time_times_out() {
+fn a_creation_times_out_if_the_controller_does_not_reply() {
     let mut broker = Broker::start();
     let at_once = CreateTopicsRequest { timeout_ms: 0, ..request(vec![topic("t", 1, 1)]) };
     let response = broker.ask(7, &at_once);
@@ -216,7 +216,7 @@ fn what_the_controller_does_not_decide_in_time_times_out() {
 }
 
 #[test]
-fn a_request_for_too_much_is_refused_and_costs_a_bounded_answer() {
+fn an_oversized_request_is_rejected_with_a_bounded_response() {
     let mut broker = Broker::start();
     let wide = request(vec![topic("a", 6_000, 1), topic("b", 6_000, 1)]);
     let response = broker.ask(7, &wide);
@@ -272,7 +272,7 @@ fn widen(
 }
 
 #[test]
-fn topics_become_wider_and_never_narrower() {
+fn the_partition_count_can_grow_but_never_shrink() {
     let mut broker = Broker::start();
     for name in ["a", "b", "c", "d", "e"] {
         create(&mut broker, name, 2, &[]);
@@ -408,7 +408,7 @@ fn topics_are_deleted_by_name_and_by_id() {
 }
 
 #[test]
-fn older_requests_name_topics_in_a_list_of_their_own() {
+fn older_versions_use_the_topic_names_field() {
     let mut broker = Broker::start();
     create(&mut broker, "a", 1, &[]);
     let request = DeleteTopicsRequest {
@@ -425,7 +425,7 @@ fn older_requests_name_topics_in_a_list_of_their_own() {
 }
 
 #[test]
-fn where_deletion_is_off_nothing_is_deleted() {
+fn nothing_is_deleted_if_topic_deletion_is_disabled() {
     let mut broker = Broker::start_with(Options {
         settings: vec![("delete.topic.enable", "false")],
         ..Options::default()

@@ -184,7 +184,7 @@ fn partitions_and_records() {
 }
 
 #[test]
-fn folders_and_quorum() {
+fn log_directories_and_quorum() {
     let broker = &mut broker();
     at_every_version(
         broker,

@@ -113,7 +113,7 @@ fn left_of(broker: &mut Broker, count: i64) -> usize {
 }
 
 #[test]
-fn of_each_key_the_newest_record_stays() {
+fn the_newest_record_of_each_key_stays() {
     let mut broker = filled(vec![]);
     assert_eq!(left_of(&mut broker, 60), 60);
     clean(&mut broker);
@@ -132,7 +132,7 @@ fn of_each_key_the_newest_record_stays() {
 }
 
 #[test]
-fn no_answer_is_without_a_record_where_there_is_one() {
+fn a_fetch_skips_emptied_segments_and_returns_a_record() {
     let mut broker = broker_with(vec![], EAGER);
     // Many segments that compaction empties completely.
     for number in 0..200 {
@@ -159,7 +159,7 @@ fn a_log_that_is_clean_enough_is_left_alone() {
 }
 
 #[test]
-fn cleaners_rest_between_two_looks() {
+fn cleaners_back_off_between_checks() {
     let mut broker = filled(vec![("log.cleaner.backoff.ms", "30000")]);
     alter(&mut broker, "cleanup.policy", "delete");
     clean(&mut broker);
@@ -173,7 +173,7 @@ fn cleaners_rest_between_two_looks() {
 }
 
 #[test]
-fn nothing_is_compacted_where_cleaners_are_off() {
+fn nothing_is_compacted_if_the_cleaner_is_disabled() {
     let mut broker = filled(vec![("log.cleaner.enable", "false")]);
     clean(&mut broker);
     assert_eq!(left_of(&mut broker, 60), 60);
@@ -181,7 +181,7 @@ fn nothing_is_compacted_where_cleaners_are_off() {
 }
 
 #[test]
-fn cleaners_take_no_more_than_they_may() {
+fn cleaners_respect_the_io_throttle() {
     let mut broker = filled(vec![("log.cleaner.io.max.bytes.per.second", "100")]);
     broker.tick();
     for _ in 0..5 {
@@ -206,7 +206,7 @@ fn a_cleaner_that_waits_does_not_outlive_its_node() {
 }
 
 #[test]
-fn who_asks_for_it_gets_all_compacted_that_was_written() {
+fn a_requested_compaction_includes_the_active_segment() {
     let mut broker = broker_with(vec![], &[("cleanup.policy", "compact")]);
     create(&mut broker, "plain", 1, &[]);
     fill(&mut broker, 0..60);
@@ -221,7 +221,7 @@ fn who_asks_for_it_gets_all_compacted_that_was_written() {
 }
 
 #[test]
-fn a_wish_that_cannot_be_met_is_not_kept_for_ever() {
+fn a_compaction_request_that_cannot_be_met_expires() {
     let mut broker = broker_with(vec![], PATIENT);
     fill(&mut broker, 0..60);
     assert_eq!(broker.compact_now("t"), Ok(1));
@@ -235,7 +235,7 @@ fn a_wish_that_cannot_be_met_is_not_kept_for_ever() {
 }
 
 #[test]
-fn a_wish_is_for_what_can_be_compacted_soon() {
+fn a_compaction_request_covers_only_records_that_are_cleanable_soon() {
     const LAG_MS: u64 = 1_000_000;
     let mut broker = broker_with(vec![], PATIENT);
     fill(&mut broker, 0..60);
@@ -252,7 +252,7 @@ fn a_wish_is_for_what_can_be_compacted_soon() {
 }
 
 #[test]
-fn cleaners_that_look_at_the_same_time_find_a_log_each() {
+fn concurrent_cleaners_each_choose_a_different_log() {
     const CLEANERS: usize = 4;
     for _ in 0..30 {
         let settings = vec![("log.cleaner.threads", "4")];
@@ -274,7 +274,7 @@ fn cleaners_that_look_at_the_same_time_find_a_log_each() {
 }
 
 #[test]
-fn a_sync_of_names_that_fails_in_a_compaction_is_the_folders_failure() {
+fn a_failed_directory_sync_in_a_compaction_fails_the_log_directory() {
     let mut broker = filled(vec![]);
     broker.tick();
     // The log directory's own sync is in flight meanwhile, and succeeds.
@@ -294,7 +294,7 @@ fn a_sync_of_names_that_fails_in_a_compaction_is_the_folders_failure() {
 }
 
 #[test]
-fn a_log_without_room_does_not_stop_the_others() {
+fn a_log_that_lacks_disk_space_for_compaction_does_not_stop_the_others() {
     // Try both orders, because either log may be chosen first.
     for (large, small) in [(0, 1), (1, 0)] {
         let mut broker = Broker::start();
@@ -411,7 +411,7 @@ fn a_topic_gets_another_policy_while_it_is_compacted() {
 }
 
 #[test]
-fn retention_does_not_wait_for_a_cleaner_that_is_not_wanted_any_more() {
+fn retention_does_not_wait_for_a_cancelled_compaction() {
     let mut broker = filled(ALONE.to_vec());
     alter(&mut broker, "retention.bytes", "1");
     meanwhile(&mut broker, |broker| {
@@ -425,7 +425,7 @@ fn retention_does_not_wait_for_a_cleaner_that_is_not_wanted_any_more() {
 }
 
 #[test]
-fn retention_waits_for_the_cleaner_which_sees_to_it() {
+fn retention_is_deferred_during_compaction_and_applied_by_the_cleaner() {
     let mut broker = filled(ALONE.to_vec());
     alter(&mut broker, "cleanup.policy", "compact,delete");
     alter(&mut broker, "retention.bytes", "1");
@@ -441,7 +441,7 @@ fn retention_waits_for_the_cleaner_which_sees_to_it() {
 }
 
 #[test]
-fn a_replica_changes_its_folder_while_it_is_compacted() {
+fn a_replica_moves_to_another_log_directory_while_it_is_compacted() {
     let mut broker = filled(ALONE.to_vec());
     let before = partition(&broker).folder().path().to_owned();
     let other = ["/logs-0", "/logs-1"].into_iter().find(|path| Path::new(path) != before);
@@ -552,7 +552,7 @@ fn lying(broker: &Broker) -> Records {
 }
 
 #[test]
-fn records_without_a_key_are_refused_one_by_one() {
+fn records_without_a_key_are_rejected_with_one_error_each() {
     let mut broker = broker_with(vec![], &[("cleanup.policy", "compact,delete")]);
     for version in 3..=13 {
         let records =

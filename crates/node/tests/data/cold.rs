@@ -70,7 +70,7 @@ fn a_consumer_learns_that_cold_data_cannot_be_read() {
 }
 
 #[test]
-fn a_follower_gets_cold_data_with_the_fetch_that_waits_when_it_is_checked() {
+fn a_followers_waiting_fetch_gets_cold_data_once_it_is_checked() {
     let mut broker = leader(&[]);
     send_record(&mut broker, &"a".repeat(200_000));
     fetched(&mut broker, 3, all(1));

@@ -21,7 +21,7 @@ impl Wake for Woken {
 }
 
 #[test]
-fn a_delay_ends_with_the_expected_append_and_syncs_continue_after_one_in_vain() {
+fn a_delay_ends_with_the_expected_append_and_syncs_continue_after_it_times_out() {
     let mut broker = Broker::start();
     create(&mut broker, "t", 1, &[]);
     let (node, disk, now) = (&broker.node, &broker.disk, broker.now);

@@ -51,7 +51,7 @@ fn told(broker: &mut Broker) -> Vec<(i32, Offset, String)> {
 }
 
 #[test]
-fn damage_takes_only_itself_out_of_service() {
+fn only_the_damaged_records_become_unavailable() {
     let mut broker = broker_with_topic(&[]);
     let batch_bytes = produce(&mut broker, "t", 0, 3);
     produce(&mut broker, "t", 0, 3);
@@ -81,7 +81,7 @@ fn damage_takes_only_itself_out_of_service() {
 }
 
 #[test]
-fn damage_in_records_that_the_journal_holds_is_mended() {
+fn damage_in_records_that_the_journal_holds_is_repaired() {
     let mut broker = broker_with_topic(&[]);
     let batch_bytes = produce(&mut broker, "t", 0, 3);
     produce(&mut broker, "t", 0, 3);
@@ -107,7 +107,7 @@ fn a_clean_stop_does_not_hide_damage() {
 }
 
 #[test]
-fn a_partition_whose_folder_is_gone_is_told_of_and_takes_nothing() {
+fn a_partition_whose_directory_is_gone_is_reported_and_rejects_writes() {
     for stopped in [false, true] {
         let mut broker = broker_with_topic(&[]);
         produce(&mut broker, "t", 0, 3);
@@ -141,7 +141,7 @@ fn produce_offset(broker: &mut Broker) -> (i32, ErrorCode, i64) {
 }
 
 #[test]
-fn the_scrubber_finds_what_nobody_reads() {
+fn the_scrubber_finds_damage_in_unread_data() {
     let mut broker = broker_with_topic(&[("segment.ms", "100")]);
     let batch_bytes = produce(&mut broker, "t", 0, 3);
     produce(&mut broker, "t", 0, 3);

@@ -319,7 +319,7 @@ fn a_damaged_leader_leaves_sequences_and_transactions_to_its_successor() {
 
 /// Damage may destroy leader epochs, and then an intact log seems to diverge.
 #[test]
-fn a_leader_that_may_have_lost_an_epoch_makes_nobody_go_back() {
+fn a_leader_that_may_have_lost_an_epoch_makes_no_follower_or_consumer_truncate() {
     // The second batch is damaged. Epoch 1 may hide there only if no sound batch of epoch 0 follows.
     for (batches, cut) in [(2, -1), (3, 3)] {
         let mut broker = damaged_leader_of(batches);
@@ -448,7 +448,7 @@ fn a_follower_whose_disk_stays_full_leaves_the_in_sync_set() {
 }
 
 #[test]
-fn a_folder_that_cannot_be_read_fails_and_gets_no_new_replica() {
+fn an_unreadable_log_directory_fails_and_gets_no_new_replica() {
     let mut broker =
         Broker::start_with(crate::support::Options { folders: 2, ..Default::default() });
     broker.register(LEADER, vec![headwater_types::Uuid([200; 16])]);
@@ -491,7 +491,7 @@ fn a_follower_that_may_have_missed_a_tombstone_copies_its_log_anew() {
 }
 
 #[test]
-fn a_cut_into_committed_records_of_a_compacted_log_discards_it() {
+fn truncating_committed_records_of_a_compacted_log_discards_it() {
     let mut broker = follower_with(Vec::new(), &[("cleanup.policy", "compact")]);
     copy(&mut broker, 0..3);
     set_in_sync(&mut broker, &[LEADER]);
@@ -530,7 +530,7 @@ fn cut_to(broker: &mut Broker, end_offset: i64) {
 }
 
 #[test]
-fn committed_records_that_are_cut_stay_readable_for_seven_days() {
+fn truncated_committed_records_stay_readable_for_seven_days() {
     let mut broker = left_behind();
     cut_to(&mut broker, 3);
     assert_eq!(kept(&broker), [], "an ordinary failover keeps nothing");
@@ -545,7 +545,7 @@ fn committed_records_that_are_cut_stay_readable_for_seven_days() {
 }
 
 #[test]
-fn after_the_recovery_of_a_quorum_a_cut_is_kept_whatever_the_high_watermark() {
+fn after_a_quorum_recovery_truncated_records_are_saved_even_above_the_high_watermark() {
     let mut broker = left_behind();
     restart_with_recovered_metadata(&mut broker);
     cut_to(&mut broker, 3);
@@ -605,7 +605,7 @@ fn a_leader_keeps_tombstones_for_a_follower_that_catches_up() {
 }
 
 #[test]
-fn a_follower_with_an_epoch_that_never_was_copies_its_log_anew() {
+fn a_follower_with_an_impossible_epoch_copies_its_log_again() {
     /// A high byte of a batch's leader epoch.
     const EPOCH: u64 = 13;
     let mut broker = follower();
@@ -631,7 +631,7 @@ fn a_leader_with_a_damaged_checkpoint_hands_over_also_after_a_clean_stop() {
 }
 
 #[test]
-fn a_leader_forgets_an_empty_epoch_that_never_was() {
+fn a_leader_drops_an_impossible_epoch_that_has_no_records() {
     let mut broker = super::broker_with_topic(&[]);
     crate::support::produce(&mut broker, "t", 0, 2);
     broker.node.close().expect("closed");

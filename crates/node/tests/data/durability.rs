@@ -50,7 +50,7 @@ fn a_raised_durability_counts_once_the_older_records_are_synced() {
 }
 
 #[test]
-fn no_unsynced_record_is_committed_while_a_full_disk_refuses_the_list() {
+fn no_unsynced_record_is_committed_while_the_topic_list_cannot_be_written() {
     let mut broker = leader(REPLICATED);
     broker.hold_disk(true);
     assert_eq!(replicate_one(&mut broker), 0);
@@ -63,7 +63,7 @@ fn no_unsynced_record_is_committed_while_a_full_disk_refuses_the_list() {
 }
 
 #[test]
-fn the_higher_durability_of_leader_and_follower_counts() {
+fn the_higher_durability_of_leader_and_follower_applies() {
     for (configs, follower_syncs, expected) in
         [(REPLICATED, false, (1, false)), (REPLICATED, true, (0, false)), (&[], false, (0, true))]
     {
@@ -102,7 +102,7 @@ fn a_follower_syncs_for_a_leader_with_a_higher_durability() {
 }
 
 #[test]
-fn a_copy_of_a_folder_from_before_the_last_run_counts_as_lost() {
+fn a_copy_of_a_log_directory_from_before_the_last_run_counts_as_lost() {
     let mut broker = leader(&[]);
     let run = |broker: &mut Broker, number: u8, registers: bool| {
         let incarnation = headwater_types::Uuid([number; 16]);

@@ -47,7 +47,7 @@ fn a_fetch_that_was_woken_several_times_gets_the_same_as_a_new_one() {
 }
 
 #[test]
-fn a_fetch_that_finds_nothing_ends_with_its_time() {
+fn a_fetch_without_records_returns_after_its_max_wait() {
     let mut broker = broker_with_topic(&[]);
     broker.send(V, &fetch_request(&[(0, 0)]));
     broker.pass(499);
@@ -91,7 +91,7 @@ fn the_first_batch_comes_whole_however_small_the_limits() {
 }
 
 #[test]
-fn offsets_outside_the_log_are_told_and_its_end_is_not_outside() {
+fn offsets_outside_the_log_are_out_of_range_but_the_log_end_is_not() {
     let mut broker = broker_with_topic(&[]);
     broker.ask(9, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));
     for (offset, expected) in
@@ -109,7 +109,7 @@ fn offsets_outside_the_log_are_told_and_its_end_is_not_outside() {
 }
 
 #[test]
-fn epochs_are_held_against_the_leaders() {
+fn the_fetch_epoch_is_checked_against_the_leader_epoch() {
     let mut broker = broker_with_topic(&[]);
     for (epoch, expected) in
         [(-1, ErrorCode::None), (0, ErrorCode::None), (1, ErrorCode::UnknownLeaderEpoch)]
@@ -122,7 +122,7 @@ fn epochs_are_held_against_the_leaders() {
 }
 
 #[test]
-fn unknown_topics_are_told_by_name_and_by_id() {
+fn unknown_topics_are_reported_by_name_and_by_id() {
     let mut broker = broker_with_topic(&[]);
     let mut request = fetch_request(&[(0, 0), (9, 0)]);
     broker.send(V, &request);
@@ -139,7 +139,7 @@ fn unknown_topics_are_told_by_name_and_by_id() {
 }
 
 #[test]
-fn aborted_transactions_are_null_for_those_who_do_not_ask() {
+fn aborted_transactions_are_null_for_read_uncommitted() {
     let mut broker = broker_with_topic(&[]);
     let mut request = FetchRequest { max_wait_ms: 0, ..fetch_request(&[(0, 0)]) };
     assert_eq!(partitions(&broker.ask(V, &request))[0].aborted_transactions, None);
@@ -160,7 +160,7 @@ fn a_closed_connection_leaves_nothing_behind() {
 }
 
 #[test]
-fn log_append_time_is_the_brokers() {
+fn log_append_time_comes_from_the_brokers_clock() {
     let mut broker = broker_with_topic(&[("message.timestamp.type", "LogAppendTime")]);
     let records = batch(&broker, &["a"], None);
     broker.pass(5_000);
@@ -172,7 +172,7 @@ fn log_append_time_is_the_brokers() {
 }
 
 #[test]
-fn offsets_are_found_by_time_and_by_name() {
+fn offsets_are_found_by_timestamp_and_by_special_value() {
     let mut broker = broker_with_topic(&[]);
     create(&mut broker, "empty", 1, &[]);
     let start = broker.now.wall_ms;

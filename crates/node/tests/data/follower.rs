@@ -104,7 +104,7 @@ fn a_follower_appends_what_the_leader_sends() {
 }
 
 #[test]
-fn a_follower_goes_back_to_where_the_logs_part() {
+fn a_follower_truncates_to_where_the_logs_diverge() {
     let mut broker = follower();
     for offset in 0..3 {
         let ask = take(&mut broker, PeerConnection::Records);
@@ -122,7 +122,7 @@ fn a_follower_goes_back_to_where_the_logs_part() {
 }
 
 #[test]
-fn an_answer_of_an_earlier_epoch_changes_nothing() {
+fn a_response_from_an_earlier_epoch_changes_nothing() {
     let mut broker = follower();
     let late = take(&mut broker, PeerConnection::Records);
     broker.command(Command::FenceBroker(LEADER));
@@ -133,7 +133,7 @@ fn an_answer_of_an_earlier_epoch_changes_nothing() {
 }
 
 #[test]
-fn a_follower_begins_anew_where_the_leader_has_deleted_what_it_needs() {
+fn a_follower_behind_the_leaders_log_start_restarts_its_log_there() {
     let mut broker = follower();
     let ask = take(&mut broker, PeerConnection::Records);
     let error_code = ErrorCode::OffsetOutOfRange.code();
@@ -161,7 +161,7 @@ fn a_damaged_batch_is_fetched_again_after_a_pause() {
 }
 
 #[test]
-fn a_leader_that_cannot_be_reached_is_told_of_once() {
+fn an_unreachable_leader_is_reported_once() {
     let mut broker = follower();
     for _ in 0..3 {
         let ask = take(&mut broker, PeerConnection::Records);
@@ -191,7 +191,7 @@ fn a_leader_that_fails_for_a_moment_is_not_logged() {
 }
 
 #[test]
-fn waits_and_pauses_follow_the_settings_and_fit_into_a_session() {
+fn fetch_waits_and_backoffs_follow_the_settings_and_fit_the_broker_session() {
     let settings = vec![
         ("replica.fetch.wait.max.ms", "20000"),
         ("replica.socket.timeout.ms", "25000"),
@@ -209,7 +209,7 @@ fn waits_and_pauses_follow_the_settings_and_fit_into_a_session() {
 }
 
 #[test]
-fn messages_from_before_kafka_0_11_are_refused_by_name() {
+fn messages_from_before_kafka_0_11_are_rejected_with_a_specific_error() {
     // Offset, length, checksum, format 0, attributes, no key, no value.
     let message =
         [&[0; 8][..], &[0, 0, 0, 14], &[0xa7, 0xec, 0x68, 0x03], &[0, 0], &[0xff; 8]].concat();
@@ -241,7 +241,7 @@ fn a_new_partition_does_not_wait_for_a_fetch_that_the_leader_holds() {
 }
 
 #[test]
-fn a_follower_names_a_quiet_partition_again_only_if_an_answer_is_lost() {
+fn a_follower_resends_an_idle_partition_only_if_a_response_is_lost() {
     let mut broker = follower();
     let first = take(&mut broker, PeerConnection::Records);
     broker.answered(&first, Ok(FetchResponse { session_id: 5, ..FetchResponse::default() }));
@@ -273,7 +273,7 @@ fn a_follower_reports_a_log_start_once_it_survives_a_crash() {
 }
 
 #[test]
-fn the_cuts_of_one_answer_share_their_syncs_and_survive_a_power_cut() {
+fn the_truncations_of_one_response_share_their_syncs_and_survive_a_power_cut() {
     let mut broker = follower();
     for number in 1..100 {
         create_on(&mut broker, &format!("t{number}"), &[LEADER.0, ME.0], &[]);
@@ -307,7 +307,7 @@ fn the_cuts_of_one_answer_share_their_syncs_and_survive_a_power_cut() {
 
 /// Simulation seed 10105 with three machines: the leader had lost power, and the connection for reports did not notice.
 #[test]
-fn the_next_fetch_repeats_a_report_that_has_no_answer() {
+fn the_next_fetch_repeats_an_unanswered_position_report() {
     let mut broker = follower();
     let in_session = FetchResponse { session_id: 7, ..FetchResponse::default() };
     let (first, data) =
@@ -323,7 +323,7 @@ fn the_next_fetch_repeats_a_report_that_has_no_answer() {
 }
 
 #[test]
-fn a_follower_in_sync_cuts_no_committed_record() {
+fn an_in_sync_follower_truncates_no_committed_record() {
     let mut broker = follower();
     let (ask, data) =
         (take(&mut broker, PeerConnection::Records), records(placed(&broker, "a", 0, 0), 1));
@@ -342,7 +342,7 @@ fn a_follower_in_sync_cuts_no_committed_record() {
 
 /// Otherwise the leader would discard its log, which may be the only good one.
 #[test]
-fn a_damaged_follower_does_not_accuse_its_leader() {
+fn a_damaged_follower_does_not_claim_that_its_leader_lacks_records() {
     let mut broker = follower_with(super::nearest::BY_RACK.to_vec(), &[]);
     for offset in 0..3 {
         let data = records(placed(&broker, "a long value", offset, 0), offset + 1);

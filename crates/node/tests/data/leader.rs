@@ -127,7 +127,7 @@ fn records_are_committed_once_all_followers_have_synced_them() {
 }
 
 #[test]
-fn a_report_brings_no_records() {
+fn a_position_report_returns_no_records() {
     let mut broker = leader(&[]);
     send_record(&mut broker, "a");
     let report = FetchRequest { max_wait_ms: 0, max_bytes: 0, ..fetch(&broker, 2, all(0)) };
@@ -148,7 +148,7 @@ fn an_append_wakes_the_fetch_of_a_follower() {
 }
 
 #[test]
-fn a_fetch_that_waited_tells_nothing_old() {
+fn a_parked_fetch_does_not_undo_a_newer_position_report() {
     let mut broker = leader(&[]);
     let producer = send_record(&mut broker, "a");
     fetched(&mut broker, 3, all(1));
@@ -185,7 +185,7 @@ pub(super) fn pass(broker: &mut Broker, seconds: usize, followers: &[i32], end: 
 }
 
 #[test]
-fn a_silent_follower_leaves_and_joins_when_it_is_back() {
+fn a_silent_follower_leaves_the_isr_and_rejoins_when_it_is_back() {
     let mut broker = leader(&[]);
     pass(&mut broker, 2, &[2, 3], 0);
     let producer = send_record(&mut broker, "a");
@@ -225,7 +225,7 @@ fn a_silent_follower_of_an_idle_partition_leaves_too() {
 }
 
 #[test]
-fn a_broker_that_was_stopped_for_a_while_blames_nobody() {
+fn a_leader_that_was_paused_for_a_while_does_not_shrink_the_isr() {
     let mut broker = leader(&[]);
     pass(&mut broker, 2, &[2, 3], 0);
     broker.pass(60_000);
@@ -235,7 +235,7 @@ fn a_broker_that_was_stopped_for_a_while_blames_nobody() {
 }
 
 #[test]
-fn a_lost_answer_of_the_controller_leaves_the_set_open() {
+fn after_a_lost_controller_response_the_leader_counts_the_proposed_isr() {
     let mut broker = leader(&[]);
     pass(&mut broker, 12, &[2], 0);
     assert_eq!(in_sync(&broker), [1, 2]);
@@ -256,7 +256,7 @@ fn a_lost_answer_of_the_controller_leaves_the_set_open() {
 }
 
 #[test]
-fn an_empty_leader_that_changes_its_folder_still_waits_for_a_joining_follower() {
+fn an_empty_leader_that_changes_its_log_directory_still_waits_for_a_joining_follower() {
     let mut broker = leader_on(Options { folders: 2, ..Options::default() }, &[]);
     pass(&mut broker, 12, &[2], 0);
     broker.controller_answers = false;
@@ -292,7 +292,7 @@ fn with_too_few_in_sync_nothing_is_committed() {
 }
 
 #[test]
-fn the_batches_behind_a_refused_one_get_its_error() {
+fn the_batches_after_a_rejected_one_get_its_error() {
     let mut broker = leader(&[("min.insync.replicas", "2")]);
     let errors = |broker: &mut Broker, acks, sequences: &[i32]| -> Vec<ErrorCode> {
         let send = |sequence: &i32| {
@@ -350,7 +350,7 @@ fn clients_learn_who_leads_now() {
 }
 
 #[test]
-fn a_new_leader_tells_no_end_before_it_knows_what_was_committed() {
+fn a_new_leader_reports_no_end_offset_until_its_high_watermark_catches_up() {
     let mut broker = leader(&[]);
     let request = produce_request(1, vec![(0, batch(&broker, &["a"], None))]);
     broker.ask(BY_NAME, &request);
@@ -368,7 +368,7 @@ fn a_new_leader_tells_no_end_before_it_knows_what_was_committed() {
 }
 
 #[test]
-fn a_client_that_claims_to_be_a_replica_is_refused_and_does_not_count() {
+fn a_client_that_poses_as_a_replica_is_rejected_and_does_not_count() {
     let mut broker = leader(&[]);
     let producer = send_record(&mut broker, "a");
     fetched(&mut broker, 3, all(1));
@@ -406,7 +406,7 @@ fn a_broker_without_a_replica_gets_nothing() {
 }
 
 #[test]
-fn a_follower_learns_where_the_logs_part() {
+fn a_follower_learns_where_the_logs_diverge() {
     let mut broker = leader(&[]);
     send_record(&mut broker, "a");
     let data = fetched(&mut broker, 2, all(3));
@@ -472,7 +472,7 @@ fn a_deletion_waits_for_a_dead_replica_that_may_be_elected() {
 }
 
 #[test]
-fn a_session_keeps_a_quiet_follower_in_sync_and_brings_news_once() {
+fn a_session_keeps_an_idle_follower_in_sync_and_delivers_each_update_once() {
     let mut broker = leader(&[]);
     let first = FetchRequest { session_epoch: 0, max_wait_ms: 0, ..fetch(&broker, 2, all(0)) };
     let session_id = broker.ask(V, &first).session_id;
@@ -498,7 +498,7 @@ fn a_session_keeps_a_quiet_follower_in_sync_and_brings_news_once() {
 }
 
 #[test]
-fn an_empty_log_that_starts_behind_the_leaders_end_does_not_count() {
+fn an_empty_follower_log_that_starts_beyond_the_leaders_end_does_not_count() {
     let mut broker = leader(&[]);
     let producer = send_record(&mut broker, "a");
     fetched(&mut broker, 3, all(1));
@@ -516,7 +516,7 @@ fn a_follower_learns_where_the_log_starts() {
 }
 
 #[test]
-fn a_follower_in_another_epoch_learns_that() {
+fn a_follower_in_another_epoch_gets_an_epoch_error() {
     let mut broker = leader(&[]);
     for (epoch, error) in [(-1, ErrorCode::FencedLeaderEpoch), (1, ErrorCode::UnknownLeaderEpoch)] {
         let mut request = fetch(&broker, 2, all(0));
@@ -575,7 +575,7 @@ fn errors_beyond_the_log(broker: &mut Broker) -> [i16; 4] {
 }
 
 #[test]
-fn a_leader_that_may_be_replaced_calls_no_position_wrong() {
+fn a_leader_that_may_be_replaced_returns_not_leader_instead_of_out_of_range() {
     let (wrong, ask_again) = (ErrorCode::OffsetOutOfRange.code(), ErrorCode::NotLeaderOrFollower);
     let sure = [wrong, wrong, ErrorCode::None.code(), wrong];
     let mut broker = leader(&[]);

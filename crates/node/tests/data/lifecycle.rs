@@ -34,7 +34,7 @@ fn produced(broker: &mut Broker) -> Option<ErrorCode> {
 }
 
 #[test]
-fn a_broker_that_is_dropped_frees_what_was_not_synced() {
+fn a_dropped_broker_frees_its_unsynced_partitions() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     // One sync is in flight, and a produce waits for the next.
@@ -46,7 +46,7 @@ fn a_broker_that_is_dropped_frees_what_was_not_synced() {
 }
 
 #[test]
-fn a_topic_deleted_during_a_sync_does_not_fail_its_folder() {
+fn a_topic_deleted_during_a_sync_does_not_fail_its_log_directory() {
     let mut broker = broker_with_topic(&[]);
     create(&mut broker, "u", 1, &[]);
     broker.hold_disk(true);
@@ -64,7 +64,7 @@ fn a_topic_deleted_during_a_sync_does_not_fail_its_folder() {
 }
 
 #[test]
-fn a_folder_that_a_sync_does_not_find_is_forgiven_if_its_topic_is_deleted() {
+fn a_sync_tolerates_the_missing_directory_of_a_deleted_topic() {
     let mut broker = broker_with_topic(&[]);
     create(&mut broker, "u", 1, &[]);
     broker.hold_disk(true);
@@ -108,7 +108,7 @@ fn a_stray_of_that_name_is_moved_aside_and_kept() {
 }
 
 #[test]
-fn whoever_is_dirty_when_a_sync_fails_is_told() {
+fn a_failed_sync_also_fails_the_produces_that_wait_for_the_next_one() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     produce_to(&mut broker, "t");
@@ -122,7 +122,7 @@ fn whoever_is_dirty_when_a_sync_fails_is_told() {
 }
 
 #[test]
-fn a_log_that_fails_before_its_sync_begins_keeps_nobody_waiting() {
+fn a_log_that_fails_before_its_sync_begins_leaves_no_request_waiting() {
     let mut broker = broker_with_topic(&[]);
     create(&mut broker, "u", 1, &[]);
     broker.hold_disk(true);
@@ -141,7 +141,7 @@ fn a_log_that_fails_before_its_sync_begins_keeps_nobody_waiting() {
 }
 
 #[test]
-fn a_clean_stop_leaves_a_proof() {
+fn a_clean_stop_writes_the_clean_shutdown_marker() {
     let mut broker = broker_with_topic(&[]);
     produce(&mut broker, "t", 0, 1);
     broker.node.close().expect("closed");
@@ -149,7 +149,7 @@ fn a_clean_stop_leaves_a_proof() {
 }
 
 #[test]
-fn there_is_no_proof_of_a_clean_stop_after_a_failed_sync() {
+fn there_is_no_clean_shutdown_marker_after_a_failed_sync() {
     let mut broker = broker_with_topic(&[]);
     broker.fail_syncs(true);
     produce_to(&mut broker, "t");
@@ -161,7 +161,7 @@ fn there_is_no_proof_of_a_clean_stop_after_a_failed_sync() {
 }
 
 #[test]
-fn there_is_no_proof_of_a_clean_stop_beside_a_partition_that_could_not_be_opened() {
+fn there_is_no_clean_shutdown_marker_if_a_partition_could_not_be_opened() {
     let mut broker = broker_with_topic(&[]);
     produce(&mut broker, "t", 1, 1);
     broker.disk.plan_failures(|plan| {
@@ -175,7 +175,7 @@ fn there_is_no_proof_of_a_clean_stop_beside_a_partition_that_could_not_be_opened
 }
 
 #[test]
-fn retention_leaves_what_was_never_written_unopened() {
+fn retention_does_not_open_logs_that_were_never_written() {
     let mut broker = broker_with_topic(&[]);
     assert!(broker.apply_retention().is_empty());
     let view = broker.node.view();
@@ -183,7 +183,7 @@ fn retention_leaves_what_was_never_written_unopened() {
 }
 
 #[test]
-fn what_retention_removes_is_told() {
+fn segments_that_retention_removes_are_reported() {
     let mut broker = broker_with_topic(&[("retention.ms", "1000")]);
     produce(&mut broker, "t", 0, 1);
     broker.node.take_facts();
@@ -199,7 +199,7 @@ fn what_retention_removes_is_told() {
 }
 
 #[test]
-fn the_largest_timestamp_is_not_named_before_it_is_committed() {
+fn the_largest_timestamp_is_not_returned_before_it_is_committed() {
     let mut broker = broker_with_topic(&[]);
     let ask = |broker: &mut Broker| {
         let request = ListOffsetsRequest {
@@ -231,7 +231,7 @@ fn the_largest_timestamp_is_not_named_before_it_is_committed() {
 }
 
 #[test]
-fn a_deleted_topics_folder_stays_for_the_delay() {
+fn a_deleted_topics_directory_stays_until_the_delete_delay_ends() {
     let mut broker = broker_with_topic(&[]);
     produce(&mut broker, "t", 0, 1);
     broker.delete_topic("t");
@@ -247,7 +247,7 @@ fn a_deleted_topics_folder_stays_for_the_delay() {
 }
 
 #[test]
-fn only_answers_to_readers_are_counted() {
+fn only_responses_to_consumers_count_as_fetches() {
     let broker = broker_with_topic(&[]);
     let view = broker.node.view();
     let partition = view.partitions.values().next().expect("a partition");
@@ -259,7 +259,7 @@ fn only_answers_to_readers_are_counted() {
 }
 
 #[test]
-fn a_full_folder_is_told_of_once_and_so_is_room_in_it() {
+fn a_full_log_directory_and_its_recovery_are_each_reported_once() {
     let mut broker = broker_with_topic(&[]);
     produce(&mut broker, "t", 0, 1);
     let fill = |broker: &mut Broker, full: bool| {

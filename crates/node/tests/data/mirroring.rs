@@ -189,7 +189,7 @@ fn bytes_and_offsets_are_kept() {
 }
 
 #[test]
-fn a_damaged_batch_is_fetched_again_and_another_history_fails() {
+fn a_damaged_batch_is_fetched_again_and_a_diverged_source_fails_the_copy() {
     let mut broker = mirroring(&[]);
     let mut damaged = plain(2, 3, "c").to_vec();
     *damaged.last_mut().unwrap() ^= 1;
@@ -203,7 +203,7 @@ fn a_damaged_batch_is_fetched_again_and_another_history_fails() {
 }
 
 #[test]
-fn writes_are_refused_until_the_stop() {
+fn writes_are_rejected_until_mirroring_stops() {
     let mut broker = mirroring(&[]);
     copy(&mut broker, answer(&[plain(0, 3, "ab")])).unwrap();
     assert_eq!(write(&mut broker, None), (ErrorCode::PolicyViolation, -1));
@@ -310,7 +310,7 @@ fn a_copy_that_may_have_missed_tombstones_fails() {
 }
 
 #[test]
-fn a_follower_that_is_ahead_of_the_leader_is_cut() {
+fn a_follower_that_is_ahead_of_the_leader_must_truncate() {
     let mut broker = replicated();
     copy(&mut broker, answer(&[plain(0, 3, "ab")])).unwrap();
     let leader_epoch = position(&mut broker).leader_epoch;
@@ -326,7 +326,7 @@ fn a_follower_that_is_ahead_of_the_leader_is_cut() {
 }
 
 #[test]
-fn consumers_are_told_only_epochs_of_the_source() {
+fn consumers_see_only_the_epochs_of_the_source() {
     let mut broker = mirroring(&[]);
     let end = |broker: &mut Broker| {
         let response = broker.ask(7, &latest(0));
@@ -387,7 +387,7 @@ fn a_forced_stop_aborts_open_transactions_once() {
 }
 
 #[test]
-fn a_forced_stop_aborts_below_the_minimum_of_replicas() {
+fn a_forced_stop_aborts_transactions_even_below_min_insync_replicas() {
     let mut broker = replicated();
     copy(&mut broker, open_transaction()).unwrap();
     leader::pass(&mut broker, 60, &[], 0);
@@ -399,7 +399,7 @@ fn a_forced_stop_aborts_below_the_minimum_of_replicas() {
 }
 
 #[test]
-fn an_early_producer_is_stored_and_a_repeat_from_the_source_is_not() {
+fn a_local_producer_with_a_colliding_id_can_write_but_source_retries_are_deduplicated() {
     let mut broker = Broker::start();
     let init = |broker: &mut Broker| {
         let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };

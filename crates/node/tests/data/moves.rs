@@ -141,7 +141,7 @@ fn append_numbers(broker: &mut Broker, range: std::ops::Range<i64>) {
 }
 
 #[test]
-fn a_replica_moves_with_all_it_holds() {
+fn a_replica_moves_with_its_records_and_producer_state() {
     let mut broker = broker();
     let (from, to) = (place(&broker), (place(&broker) + 1) % 3);
     append_numbers(&mut broker, 0..20);
@@ -173,7 +173,7 @@ fn a_replica_moves_with_all_it_holds() {
 }
 
 #[test]
-fn what_is_not_there_yet_is_told_of_and_comes_along() {
+fn a_future_replica_is_described_with_its_lag_and_catches_up() {
     let mut broker = broker();
     let (from, to) = (place(&broker), (place(&broker) + 1) % 3);
     // More data than one step copies.
@@ -202,7 +202,7 @@ fn what_is_not_there_yet_is_told_of_and_comes_along() {
 }
 
 #[test]
-fn a_sync_under_way_is_waited_for() {
+fn a_move_waits_for_the_sync_in_flight() {
     let mut broker = broker();
     let to = (place(&broker) + 1) % 3;
     append_numbers(&mut broker, 0..3);
@@ -225,7 +225,7 @@ fn a_sync_under_way_is_waited_for() {
 }
 
 #[test]
-fn a_move_is_called_off_or_turned() {
+fn a_move_can_be_cancelled_or_redirected() {
     let mut broker = broker();
     let from = place(&broker);
     append_numbers(&mut broker, 0..3);
@@ -244,7 +244,7 @@ fn a_move_is_called_off_or_turned() {
 }
 
 #[test]
-fn there_and_back_within_the_delay() {
+fn a_replica_can_move_there_and_back_within_the_delete_delay() {
     let mut broker = broker();
     let (from, to) = (place(&broker), (place(&broker) + 1) % 3);
     for round in 0..3 {
@@ -259,7 +259,7 @@ fn there_and_back_within_the_delay() {
 }
 
 #[test]
-fn one_without_a_record_moves_by_name_alone() {
+fn an_empty_replica_moves_without_copying() {
     for touched in [false, true] {
         let mut broker = broker();
         let to = (place(&broker) + 1) % 3;
@@ -294,7 +294,7 @@ fn delete_before(broker: &mut Broker, offset: i64) {
 }
 
 #[test]
-fn the_first_offset_moves_along() {
+fn a_move_keeps_the_log_start_offset() {
     // Delete up to the middle of a batch, up to a batch boundary, and everything.
     for offset in [1, 3, 6] {
         let mut broker = broker();
@@ -315,7 +315,7 @@ fn the_first_offset_moves_along() {
 }
 
 #[test]
-fn what_is_deleted_on_the_way_is_not_taken_along() {
+fn records_that_are_deleted_during_a_move_are_dropped_from_the_copy() {
     for rest in [0, 1] {
         let mut broker = broker();
         let to = (place(&broker) + 1) % 3;
@@ -342,7 +342,7 @@ fn what_is_deleted_on_the_way_is_not_taken_along() {
 }
 
 #[test]
-fn a_folder_that_fails_ends_moves_from_it() {
+fn a_failed_log_directory_ends_the_moves_from_it() {
     let mut broker = broker();
     let (from, to) = (place(&broker), (place(&broker) + 1) % 3);
     for number in 0..12 {
@@ -365,7 +365,7 @@ fn a_folder_that_fails_ends_moves_from_it() {
 }
 
 #[test]
-fn a_topic_deleted_on_its_way_leaves_nothing() {
+fn a_topic_deleted_during_a_move_leaves_nothing() {
     let mut broker = broker();
     let (from, to) = (place(&broker), (place(&broker) + 1) % 3);
     for number in 0..12 {
@@ -403,7 +403,7 @@ fn a_copy_that_cannot_be_removed_is_reported() {
 }
 
 #[test]
-fn a_folder_that_takes_nothing_keeps_the_replica_where_it_is() {
+fn a_replica_stays_where_it_is_if_the_target_log_directory_is_not_writable() {
     let mut broker = broker();
     let (from, to) = (place(&broker), (place(&broker) + 1) % 3);
     append_numbers(&mut broker, 0..3);
@@ -432,7 +432,7 @@ fn a_folder_that_takes_nothing_keeps_the_replica_where_it_is() {
 }
 
 #[test]
-fn moves_keep_to_the_rate_that_is_set() {
+fn moves_respect_the_configured_rate() {
     let mut broker = broker();
     let to = (place(&broker) + 1) % 3;
     let rate = AlterConfigsRequest {
@@ -464,7 +464,7 @@ fn moves_keep_to_the_rate_that_is_set() {
 }
 
 #[test]
-fn a_stop_puts_an_unfinished_copy_away() {
+fn a_restart_discards_an_unfinished_copy() {
     let mut broker = broker();
     let (from, to) = (place(&broker), (place(&broker) + 1) % 3);
     for number in 0..12 {
@@ -537,7 +537,7 @@ fn a_crash_at_any_moment_leaves_one_replica_that_holds_everything() {
 }
 
 #[test]
-fn a_failed_sync_of_a_move_is_final_for_its_folder() {
+fn a_failed_sync_of_a_move_is_final_for_its_log_directory() {
     for number in 0.. {
         let mut broker = Broker::start_with(Options { folders: 2, ..Options::default() });
         create(&mut broker, "t", 4, &[]);
@@ -614,7 +614,7 @@ fn beside(broker: &Broker) -> i32 {
 }
 
 #[test]
-fn the_copy_of_a_follower_is_cut_with_it() {
+fn a_followers_future_replica_is_truncated_with_it() {
     use super::follower::{LEADER, answer, placed, quiet, records, take};
     use headwater_metadata::command::Command;
     use headwater_node::PeerConnection::Records;
@@ -646,7 +646,7 @@ fn the_copy_of_a_follower_is_cut_with_it() {
 }
 
 #[test]
-fn a_replica_without_a_readable_topic_id_stays_in_its_folder() {
+fn a_replica_without_a_readable_topic_id_stays_in_its_log_directory() {
     let mut broker = broker();
     let to = (place(&broker) + 1) % 3;
     append_numbers(&mut broker, 0..3);
@@ -659,7 +659,7 @@ fn a_replica_without_a_readable_topic_id_stays_in_its_folder() {
 }
 
 #[test]
-fn a_promise_without_files_does_not_outrank_a_replica_that_has_lost_its_topic_id() {
+fn a_checkpoint_without_files_does_not_outrank_a_replica_that_has_lost_its_topic_id() {
     let mut broker = broker();
     let (from, to) = (place(&broker), (place(&broker) + 1) % 3);
     append_numbers(&mut broker, 0..3);
@@ -694,7 +694,7 @@ fn files_without_a_topic_id_do_not_block_a_move() {
 }
 
 #[test]
-fn a_replica_with_a_changed_topic_id_does_not_begin_empty_in_another_folder() {
+fn a_replica_with_a_changed_topic_id_does_not_start_empty_in_another_log_directory() {
     let mut broker = broker();
     let to = (place(&broker) + 1) % 3;
     // The metadata does not learn of the move.
@@ -711,7 +711,7 @@ fn a_replica_with_a_changed_topic_id_does_not_begin_empty_in_another_folder() {
 }
 
 #[test]
-fn a_replica_without_segments_leaves_no_folder_behind() {
+fn a_replica_without_segments_leaves_no_directory_behind() {
     let mut broker = broker();
     let (from, to) = (place(&broker), (place(&broker) + 1) % 3);
     // The first append was killed.

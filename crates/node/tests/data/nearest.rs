@@ -26,7 +26,7 @@ fn read(broker: &mut Broker, rack: &str, offset: i64) -> (i16, i32, usize) {
 }
 
 #[test]
-fn a_leader_names_a_follower_in_sync_in_the_consumers_rack() {
+fn a_leader_redirects_a_consumer_to_an_in_sync_follower_in_its_rack() {
     let mut broker = leader_with(BY_RACK.to_vec(), &[]);
     send_record(&mut broker, "a");
     let follower = broker.connect();

@@ -79,7 +79,7 @@ fn pipelined_produces_are_not_overtaken() {
 }
 
 #[test]
-fn a_produce_that_nobody_is_told_of_waits_as_well() {
+fn a_produce_with_acks_0_also_waits_for_the_log_to_open() {
     let mut broker = killed();
     broker.send(9, &produce_request(0, vec![(0, batch(&broker, &["a"], None))]));
     broker.send(7, &latest(0));
@@ -89,7 +89,7 @@ fn a_produce_that_nobody_is_told_of_waits_as_well() {
 }
 
 #[test]
-fn who_has_waited_long_enough_is_told_to_come_again() {
+fn a_request_that_waits_too_long_for_its_log_gets_a_retriable_error() {
     let mut broker = killed();
     broker.send(9, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));
     broker.pass(TOO_LONG_MS - 1);
@@ -108,7 +108,7 @@ fn who_has_waited_long_enough_is_told_to_come_again() {
 }
 
 #[test]
-fn a_topic_deleted_while_its_log_is_opened_is_taken_away_afterwards() {
+fn a_topic_deleted_while_its_log_is_opened_is_removed_afterwards() {
     let mut broker = killed();
     broker.send(7, &latest(0));
     broker.delete_topic("t");
@@ -124,7 +124,7 @@ fn a_topic_deleted_while_its_log_is_opened_is_taken_away_afterwards() {
 }
 
 #[test]
-fn a_client_that_goes_while_it_waits_leaves_nothing() {
+fn a_client_that_disconnects_while_it_waits_leaves_no_parked_request() {
     let mut broker = killed();
     let other = broker.connect();
     broker.send_on(other, 7, &latest(0));
@@ -134,7 +134,7 @@ fn a_client_that_goes_while_it_waits_leaves_nothing() {
 }
 
 #[test]
-fn a_recovery_is_told_of() {
+fn a_log_recovery_is_reported() {
     let mut broker = killed();
     assert!(broker.node.take_facts().is_empty());
     broker.hold_tasks(false);
@@ -147,7 +147,7 @@ fn a_recovery_is_told_of() {
 }
 
 #[test]
-fn a_clean_stop_makes_no_recovery() {
+fn a_clean_stop_needs_no_recovery() {
     let mut broker = broker_with_topic(&[]);
     produce(&mut broker, "t", 0, 3);
     broker.node.close().expect("closed");
@@ -158,7 +158,7 @@ fn a_clean_stop_makes_no_recovery() {
 }
 
 #[test]
-fn a_log_that_cannot_be_opened_is_told_of() {
+fn a_log_that_cannot_be_opened_is_reported() {
     let mut broker = killed();
     broker.disk.plan_failures(|plan| {
         plan.by_kind.insert(OperationKind::Open, std::io::ErrorKind::PermissionDenied);
@@ -171,7 +171,7 @@ fn a_log_that_cannot_be_opened_is_told_of() {
 }
 
 #[test]
-fn damage_is_told_of() {
+fn damage_is_reported_once() {
     let mut broker = broker_with_topic(&[]);
     produce(&mut broker, "t", 0, 3);
     broker.node.close().expect("closed");
@@ -193,7 +193,7 @@ fn damage_is_told_of() {
 }
 
 #[test]
-fn retention_opens_what_nobody_has_touched() {
+fn retention_opens_logs_that_no_request_has_used() {
     let mut broker = killed();
     broker.send(7, &latest(0));
     assert!(broker.apply_retention().is_empty());
@@ -204,7 +204,7 @@ fn retention_opens_what_nobody_has_touched() {
 }
 
 #[test]
-fn a_log_that_finds_no_room_to_be_opened_is_tried_again() {
+fn opening_a_log_is_retried_after_the_disk_was_full() {
     let mut broker = killed();
     // Recovery truncates a torn tail, and must write to make that durable.
     let log = Path::new("/logs-0/t-0/00000000000000000000.log");

@@ -8,7 +8,7 @@ use headwater_protocol::messages::produce::ProduceRequest;
 use headwater_types::ErrorCode;
 
 #[test]
-fn an_answer_is_not_older_than_the_one_before_it() {
+fn a_response_is_never_staler_than_the_one_before_it() {
     let mut broker = broker_with_topic(&[]);
     broker.send(12, &fetch_request(&[(0, 0)]));
     broker.send(7, &latest(0));
@@ -35,7 +35,7 @@ fn a_produce_behind_another_request_waits_for_its_turn() {
 }
 
 #[test]
-fn a_request_behind_a_produce_knows_what_it_wrote() {
+fn a_request_after_a_produce_sees_its_records() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     broker.send(9, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));

@@ -54,7 +54,7 @@ fn offsets(broker: &mut Broker, version: i16) -> Option<Vec<(ErrorCode, i64)>> {
 }
 
 #[test]
-fn the_end_waits_for_the_sync_of_what_was_written() {
+fn list_offsets_waits_for_the_sync_of_written_records() {
     for isolation_level in [0, 1] {
         for (timestamp, expected) in [(LATEST, 3), (MAX_TIMESTAMP, 0), (0, 0)] {
             let mut broker = broker_with_topic(&[]);
@@ -72,7 +72,7 @@ fn the_end_waits_for_the_sync_of_what_was_written() {
 }
 
 #[test]
-fn the_end_of_two_partitions_waits_for_both() {
+fn list_offsets_for_two_partitions_waits_for_both_syncs() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     written(&mut broker, &[0]);
@@ -87,7 +87,7 @@ fn the_end_of_two_partitions_waits_for_both() {
 }
 
 #[test]
-fn the_start_waits_for_nothing() {
+fn the_earliest_offset_does_not_wait_for_a_sync() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     written(&mut broker, &[0]);
@@ -96,7 +96,7 @@ fn the_start_waits_for_nothing() {
 }
 
 #[test]
-fn a_disk_that_hangs_is_not_waited_for_for_ever() {
+fn the_wait_for_a_hanging_disk_times_out() {
     // Version 10 says how long the sender waits.
     for (version, timeout_ms, wait_ms) in [(9, 0, 5_000), (10, 200, 200), (10, 60_000, 5_000)] {
         let mut broker = broker_with_topic(&[]);
@@ -113,7 +113,7 @@ fn a_disk_that_hangs_is_not_waited_for_for_ever() {
 }
 
 #[test]
-fn a_topic_deleted_meanwhile_is_told_of() {
+fn a_topic_deleted_during_the_wait_is_reported_as_unknown() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     written(&mut broker, &[0]);
@@ -124,7 +124,7 @@ fn a_topic_deleted_meanwhile_is_told_of() {
 }
 
 #[test]
-fn a_failed_sync_is_told_of() {
+fn a_failed_sync_is_reported_as_a_storage_error() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     written(&mut broker, &[0]);
@@ -136,7 +136,7 @@ fn a_failed_sync_is_told_of() {
 }
 
 #[test]
-fn who_has_gone_is_not_waited_with() {
+fn a_disconnect_removes_the_waiting_request() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     written(&mut broker, &[0]);
@@ -149,7 +149,7 @@ fn who_has_gone_is_not_waited_with() {
 }
 
 #[test]
-fn what_was_written_can_be_deleted() {
+fn records_can_be_deleted_right_after_a_produce_with_acks_1() {
     for offset in [-1, 2] {
         let mut broker = broker_with_topic(&[]);
         broker.hold_disk(true);
@@ -178,7 +178,7 @@ fn what_was_written_can_be_deleted() {
 }
 
 #[test]
-fn the_sync_begins_though_nobody_waits() {
+fn the_sync_begins_even_if_no_request_waits() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     written(&mut broker, &[0]);

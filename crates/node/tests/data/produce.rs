@@ -68,7 +68,7 @@ fn one_bad_partition_does_not_spoil_the_others() {
 }
 
 #[test]
-fn a_request_holds_exactly_one_batch_a_partition() {
+fn a_request_needs_exactly_one_batch_per_partition() {
     let mut broker = broker_with_topic(&[]);
     let one = batch(&broker, &["a"], None).into_memory().expect("memory");
     let two = [&one[..], &one[..]].concat();
@@ -83,7 +83,7 @@ fn a_request_holds_exactly_one_batch_a_partition() {
 }
 
 #[test]
-fn a_request_that_names_a_partition_twice_is_refused_as_a_whole() {
+fn a_request_that_names_a_partition_twice_is_rejected_as_a_whole() {
     let mut broker = broker_with_topic(&[]);
     let named = |broker: &Broker, partitions: &[i32]| {
         let records = |index: &i32| (*index, batch(broker, &["a"], None));
@@ -124,7 +124,7 @@ fn a_request_decompresses_a_bounded_number_of_bytes() {
 }
 
 #[test]
-fn a_response_names_a_bounded_number_of_records() {
+fn a_response_has_a_bounded_number_of_record_errors() {
     let mut broker = broker_with_topic(&[("cleanup.policy", "compact")]);
     let without_keys = batch(&broker, &["a"; 600], None);
     let request = produce_request(1, vec![(0, without_keys.clone()), (1, without_keys)]);
@@ -139,7 +139,7 @@ fn a_response_names_a_bounded_number_of_records() {
 }
 
 #[test]
-fn acks_beyond_the_three_are_refused() {
+fn an_invalid_acks_value_is_rejected() {
     let mut broker = broker_with_topic(&[]);
     let request = produce_request(2, vec![(0, batch(&broker, &["a"], None))]);
     assert_eq!(outcomes(&broker.ask(V, &request)), [(0, ErrorCode::InvalidRequiredAcks, -1)]);
@@ -184,7 +184,7 @@ fn acks_all_waits_for_the_sync_and_acks_1_does_not() {
 }
 
 #[test]
-fn a_producer_that_waits_for_one_sync_after_the_other_is_named() {
+fn a_producer_that_waits_for_one_sync_after_the_other_is_reported() {
     for (in_flight, named) in [(1, vec![100_000]), (2, vec![])] {
         let mut broker = broker_with_topic(&[]);
         for _ in 0..60 {
@@ -211,7 +211,7 @@ fn with_durability_replicated_nothing_waits_for_the_disk() {
 }
 
 #[test]
-fn a_topic_that_asks_for_synced_records_has_the_last_ones_synced_at_once() {
+fn switching_a_topic_to_fsync_syncs_its_latest_records_at_once() {
     let mut broker = broker_with_topic(&[("durability", "replicated")]);
     broker.hold_disk(true);
     let all = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
@@ -326,7 +326,7 @@ fn a_batch_whose_length_or_format_is_impossible_is_corrupt() {
 }
 
 #[test]
-fn no_more_replicas_are_asked_for_than_there_are() {
+fn min_insync_replicas_is_capped_at_the_replication_factor() {
     let mut broker = broker_with_topic(&[("min.insync.replicas", "3")]);
     let request = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
     assert_eq!(outcomes(&broker.ask(V, &request)), [(0, ErrorCode::None, 0)]);
@@ -348,7 +348,7 @@ fn zstd_needs_version_7() {
 }
 
 #[test]
-fn a_failed_sync_is_told_and_takes_the_folder_out_of_service() {
+fn a_failed_sync_is_reported_and_takes_the_log_directory_offline() {
     let mut broker = broker_with_topic(&[]);
     broker.fail_syncs(true);
     let first = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
@@ -363,7 +363,7 @@ fn a_failed_sync_is_told_and_takes_the_folder_out_of_service() {
 }
 
 #[test]
-fn repeats_are_answered_with_their_first_offset_and_gaps_are_refused() {
+fn duplicates_get_their_original_offset_and_sequence_gaps_are_rejected() {
     let mut broker = broker_with_topic(&[]);
     let id = broker.ask(
         4,
@@ -402,7 +402,7 @@ fn producer_ids_are_never_given_twice() {
 }
 
 #[test]
-fn internal_topics_are_refused() {
+fn writes_to_internal_topics_are_rejected() {
     let mut broker = broker_with_topic(&[]);
     create(&mut broker, "__consumer_offsets", 1, &[]);
     let mut request = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
@@ -411,7 +411,7 @@ fn internal_topics_are_refused() {
 }
 
 #[test]
-fn a_transactional_batch_without_a_transactional_id_refuses_the_whole_request() {
+fn a_transactional_batch_without_a_transactional_id_fails_the_whole_request() {
     let mut broker = broker_with_topic(&[]);
     let producer = ProducerStamp { id: ProducerId(7), epoch: ProducerEpoch(0), base_sequence: 0 };
     let options =
@@ -440,7 +440,7 @@ fn from_version_13_on_topics_go_by_id() {
 }
 
 #[test]
-fn a_topic_deleted_while_a_producer_waits_is_told() {
+fn a_waiting_producer_gets_an_error_if_its_topic_is_deleted() {
     let mut broker = broker_with_topic(&[]);
     broker.hold_disk(true);
     broker.send(V, &produce_request(-1, vec![(0, batch(&broker, &["a"], None))]));

@@ -115,7 +115,7 @@ fn consumers_share_their_quota_evenly() {
 }
 
 #[test]
-fn a_throttled_fetch_keeps_its_session_and_begins_none() {
+fn a_throttled_fetch_keeps_its_session_but_creates_no_new_one() {
     let broker = &mut limited("consumer_byte_rate", 100.0);
     broker.ask(9, &produce(broker, -1, 2_000));
     let fetch = |session_id, session_epoch| FetchRequest {
@@ -161,7 +161,7 @@ fn create(name: String, num_partitions: i32) -> CreateTopicsRequest {
 }
 
 #[test]
-fn mutations_keep_their_rate() {
+fn mutations_are_limited_to_their_quota() {
     let (broker, mut count) = (&mut limited("controller_mutation_rate", 1.0), 2);
     assert_rate(broker, QuotaKey::Mutation, 1.0, |broker, id| {
         let topic = CreatePartitionsTopic {
@@ -182,7 +182,7 @@ fn mutations_keep_their_rate() {
 }
 
 #[test]
-fn a_mutation_above_the_quota_is_refused_unless_the_client_is_old() {
+fn a_mutation_above_the_quota_is_rejected_unless_the_client_is_old() {
     let broker = &mut limited("controller_mutation_rate", 1.0);
     for (version, name, partitions, expected) in [
         (6, "a", 15, (0, 0)),

@@ -28,7 +28,7 @@ fn got(response: &FetchResponse) -> (i16, usize) {
 }
 
 #[test]
-fn no_log_is_opened_for_a_sender_without_the_right() {
+fn no_log_is_opened_for_a_sender_without_permission() {
     let mut broker = broker();
     broker.kill_and_restart();
     broker.hold_tasks(true);

@@ -38,7 +38,7 @@ fn a_leader_that_has_not_written_knows_where_its_epoch_begins() {
 }
 
 #[test]
-fn the_high_watermark_stays_without_leadership_and_over_a_restart() {
+fn the_high_watermark_survives_lost_leadership_and_a_restart() {
     let mut broker = broker_with_topic(&[]);
     produce(&mut broker, "t", 0, 3);
     assert_eq!(high_watermark(&broker), EndOffset(3));
@@ -52,7 +52,7 @@ fn the_high_watermark_stays_without_leadership_and_over_a_restart() {
 }
 
 #[test]
-fn a_promise_is_kept_by_its_own_records_alone() {
+fn a_pending_append_is_committed_only_if_its_own_records_are() {
     let mut broker = broker_with_topic(&[]);
     produce(&mut broker, "t", 0, 3);
     let partition = partition(&broker);

@@ -104,7 +104,7 @@ fn a_registered_id_waits_once_and_later_requests_keep_their_order() {
 }
 
 #[test]
-fn a_batch_with_a_bad_record_is_rejected_whole_and_the_answer_names_the_records() {
+fn a_batch_with_a_bad_record_is_rejected_whole_and_the_response_lists_the_records() {
     let mut broker = validating(&[]);
     let no_id = "the value has no schema id";
     for (bad, text) in [

@@ -17,7 +17,7 @@ fn next(id: i32, epoch: i32) -> FetchRequest {
 }
 
 #[test]
-fn a_session_tells_only_news() {
+fn an_incremental_fetch_returns_only_changed_partitions() {
     let mut broker = broker_with_topic(&[]);
     let open =
         FetchRequest { session_epoch: 0, max_wait_ms: 0, ..fetch_request(&[(0, 0), (1, 0)]) };
@@ -49,7 +49,7 @@ fn a_session_tells_only_news() {
 }
 
 #[test]
-fn a_session_out_of_step_is_told_so() {
+fn a_wrong_session_epoch_or_id_gets_an_error() {
     let mut broker = broker_with_topic(&[]);
     let open = FetchRequest { session_epoch: 0, max_wait_ms: 0, ..fetch_request(&[(0, 0)]) };
     let id = broker.ask(V, &open).session_id;

@@ -175,7 +175,7 @@ fn only_a_valid_key_creates_the_topic_and_it_keeps_its_records() {
 }
 
 #[test]
-fn a_state_lies_in_the_partition_of_its_keys_java_hash() {
+fn the_java_hash_of_a_key_selects_its_state_partition() {
     let (mut broker, id) = started();
     let key = format!("a:b:{id}:1");
     find(&mut broker, 6, 2, &key);
@@ -262,7 +262,7 @@ fn a_request_of_another_broker_is_never_forwarded() {
 }
 
 #[test]
-fn the_persister_joins_operations_and_retries_only_the_failed_ones() {
+fn the_persister_batches_operations_and_retries_only_the_failed_ones() {
     let (mut broker, id) = with_remote_coordinator();
     send_reset(&mut broker);
     let ask = sent(&mut broker, &[0, 1]);
@@ -297,7 +297,7 @@ fn each_change_has_a_greater_fence() {
 }
 
 #[test]
-fn a_silent_coordinator_ends_the_operations_and_gets_no_stale_one_later() {
+fn operations_for_a_silent_coordinator_time_out_and_are_not_sent_later() {
     let (mut broker, id) = with_remote_coordinator();
     for _ in 0..2 {
         send_reset(&mut broker);
@@ -312,7 +312,7 @@ fn a_silent_coordinator_ends_the_operations_and_gets_no_stale_one_later() {
 }
 
 #[test]
-fn a_denial_of_the_broker_is_not_blamed_on_the_client() {
+fn the_brokers_own_authorization_failure_is_not_passed_to_the_client() {
     let (mut broker, id) = with_remote_coordinator();
     send_reset(&mut broker);
     let ask = sent(&mut broker, &[0, 1]);

@@ -128,7 +128,7 @@ fn only_a_manifest_deletes_local_records() {
 }
 
 #[test]
-fn an_idle_segment_is_closed_by_its_own_age() {
+fn an_idle_segment_rolls_by_its_own_age_and_not_by_record_timestamps() {
     let (mut broker, fake) = start(&[]);
     create(&mut broker, "t", 1, &TIERED);
     let old = produce_request(-1, vec![(0, batch(&broker, &["a"], None))]);
@@ -192,7 +192,7 @@ fn a_failed_download_or_a_gap_is_an_error_and_local_records_are_served() {
 }
 
 #[test]
-fn a_read_goes_on_locally_behind_remote_segments_without_records() {
+fn a_read_continues_locally_after_remote_segments_without_records() {
     let (mut broker, fake, _) = tiered();
     fake.batches.lock().clear();
     assert_eq!(fetch(&mut broker, 0), Some((OK, 0, "c".into())));
@@ -242,7 +242,7 @@ fn offsets_are_listed_from_both_tiers() {
 }
 
 #[test]
-fn a_new_leader_calls_no_offset_wrong_before_it_has_the_manifest() {
+fn a_new_leader_reports_no_offset_out_of_range_before_it_has_the_manifest() {
     let (mut broker, fake, manifest) = tiered();
     let old = lead(&mut broker);
     fake.attended.lock().clear();
@@ -356,7 +356,7 @@ fn without_tiering_the_partition_starts_with_its_local_log() {
 }
 
 #[test]
-fn a_blank_leader_continues_behind_the_uploaded_records() {
+fn a_leader_with_an_empty_log_continues_after_the_uploaded_records() {
     let (_, fake, manifest) = tiered();
     let (mut broker, restored) = start(&[]);
     restored.batches.lock().clone_from(&fake.batches.lock());

@@ -76,7 +76,7 @@ fn an_id_that_has_lost_its_newest_records_undoes_no_commit_and_works_again() {
 }
 
 #[test]
-fn a_request_does_not_wait_long_for_the_ids_of_one_that_has_gone() {
+fn a_request_does_not_wait_long_for_an_id_block_whose_requester_has_disconnected() {
     let mut broker = Broker::start();
     broker.controller_answers = false;
     let request = InitProducerIdRequest { transactional_id: None, ..Default::default() };

@@ -237,7 +237,7 @@ pub(super) fn marker(
 }
 
 #[test]
-fn records_and_offsets_of_the_first_protocol_count_from_the_commit_on() {
+fn with_transactions_v1_records_and_offsets_take_effect_at_the_commit() {
     let (mut broker, producer) = started();
     let unknown = [ErrorCode::OperationNotAttempted, ErrorCode::UnknownTopicOrPartition];
     assert_eq!(add(&mut broker, producer, &[0, 7]), unknown);
@@ -271,7 +271,7 @@ fn records_and_offsets_of_the_first_protocol_count_from_the_commit_on() {
 }
 
 #[test]
-fn writes_of_the_second_protocol_add_their_partitions() {
+fn with_transactions_v2_writes_add_their_partitions() {
     let (mut broker, producer) = started();
     assert_eq!(write(&mut broker, 12, producer, 0, 3), ErrorCode::OutOfOrderSequenceNumber);
     assert_eq!(
@@ -506,7 +506,7 @@ fn a_batch_does_not_overtake_one_whose_verification_has_failed() {
 }
 
 #[test]
-fn a_marker_during_the_verification_voids_it() {
+fn a_marker_during_the_verification_invalidates_it() {
     let mut broker = beside_another(false);
     let request = record(&broker, (7, 0), 0, 0);
     broker.send(10, &request);
@@ -656,7 +656,7 @@ fn a_leader_asks_other_brokers_for_the_id_that_blocks_its_partition() {
 }
 
 #[test]
-fn figures_count_open_and_completed_transactions() {
+fn metrics_count_open_and_completed_transactions() {
     let (mut broker, producer) = started();
     assert_eq!(write(&mut broker, 11, producer, 0, 0), ErrorCode::TransactionAbortable);
     assert_eq!(write(&mut broker, 12, producer, 0, 0), OK);

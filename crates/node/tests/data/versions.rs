@@ -7,7 +7,7 @@ use headwater_protocol::{ApiKey, Request};
 use headwater_types::ErrorCode;
 
 #[test]
-fn only_what_works_is_offered() {
+fn only_implemented_api_versions_are_advertised() {
     let mut broker = Broker::start();
     let request = ApiVersionsRequest {
         client_software_name: "test".into(),
@@ -36,7 +36,7 @@ fn only_what_works_is_offered() {
 }
 
 #[test]
-fn a_version_of_the_future_is_answered_in_the_oldest_layout() {
+fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
     let mut broker = Broker::start();
     broker.send_raw(ApiKey::ApiVersions.code(), 77, &[1, 2, 3]);
     let response = broker.answer::<ApiVersionsRequest>(0).expect("an answer");
@@ -47,7 +47,7 @@ fn a_version_of_the_future_is_answered_in_the_oldest_layout() {
 }
 
 #[test]
-fn other_unknowns_close_the_connection() {
+fn other_unknown_apis_and_versions_close_the_connection() {
     for (key, version) in
         [(ApiKey::Produce.code(), 2), (ApiKey::Metadata.code(), 99), (999, 0), (-1, 0)]
     {
@@ -63,7 +63,7 @@ fn a_body_that_ends_early_closes_the_connection() {
 }
 
 #[test]
-fn topics_come_into_being_by_being_asked_for() {
+fn a_metadata_request_auto_creates_topics() {
     let mut broker = Broker::start();
     let request = |allow: bool| MetadataRequest {
         topics: Some(vec![MetadataRequestTopic {

@@ -26,7 +26,7 @@ impl Authorizer for Interrupting {
 }
 
 #[test]
-fn a_topic_that_appears_while_a_heartbeat_is_on_its_way_is_not_missed() {
+fn a_topic_that_is_created_during_a_heartbeat_is_not_missed() {
     let authorizer = Arc::new(Interrupting::default());
     let mut broker = coordinator_with(Options {
         settings: AT_ONCE.to_vec(),

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 #[test]
-fn the_first_look_for_a_coordinator_makes_the_topic_and_waits_for_it() {
+fn the_first_find_coordinator_creates_the_topic_and_waits_for_it() {
     let mut broker = Broker::start();
     assert_eq!(look_for(&mut broker, "g"), ErrorCode::None);
     let topic = broker.image.topic_named("__consumer_offsets").expect("made").clone();
@@ -25,7 +25,7 @@ fn the_first_look_for_a_coordinator_makes_the_topic_and_waits_for_it() {
 }
 
 #[test]
-fn who_asks_for_the_topic_itself_makes_it_the_same() {
+fn a_metadata_request_creates_the_offsets_topic_with_the_same_settings() {
     let mut broker = Broker::start();
     let topic = MetadataRequestTopic {
         name: Some("__consumer_offsets".into()),
@@ -52,7 +52,7 @@ fn the_topic_is_made_as_the_settings_say() {
 }
 
 #[test]
-fn an_old_request_names_one_group_and_is_told_where_to_go() {
+fn old_versions_find_the_coordinator_of_one_group() {
     let mut broker = Broker::start();
     for version in 0..=3 {
         let request = FindCoordinatorRequest { key: "g".into(), ..Default::default() };
@@ -81,7 +81,7 @@ fn the_first_search_for_a_transactional_id_creates_its_topic() {
 }
 
 #[test]
-fn a_controller_that_is_silent_is_not_waited_for_without_end() {
+fn find_coordinator_times_out_if_the_controller_does_not_reply() {
     let mut broker = Broker::start();
     broker.controller_answers = false;
     let request =
@@ -95,7 +95,7 @@ fn a_controller_that_is_silent_is_not_waited_for_without_end() {
 
 /// Simulation seed 10034 with three machines: a coordinator with a full disk had handed over, but kept its members.
 #[test]
-fn a_coordinator_that_has_missed_a_decision_sends_its_members_away() {
+fn a_coordinator_that_cannot_apply_new_metadata_disconnects_its_members() {
     #[derive(Default)]
     struct Behind(AtomicBool);
     impl QuorumSource for Behind {

@@ -17,7 +17,7 @@ use headwater_types::{BrokerId, ErrorCode};
 use std::path::PathBuf;
 
 #[test]
-fn what_was_answered_survives_a_crash_that_loses_all_that_was_not_synced() {
+fn acknowledged_group_state_survives_a_crash_that_loses_all_unsynced_data() {
     let mut broker = coordinator();
     let joined = member_of(&mut broker, "g");
     commit(&mut broker, "other", "t", 5);
@@ -37,7 +37,7 @@ fn what_was_answered_survives_a_crash_that_loses_all_that_was_not_synced() {
 }
 
 #[test]
-fn while_a_log_is_read_its_groups_are_asked_to_wait_and_come_back() {
+fn groups_return_load_in_progress_while_their_log_is_read() {
     let mut broker = coordinator();
     commit(&mut broker, "g", "t", 5);
     broker.hold_tasks(true);
@@ -50,7 +50,7 @@ fn while_a_log_is_read_its_groups_are_asked_to_wait_and_come_back() {
 }
 
 #[test]
-fn how_far_a_group_is_behind_is_known_after_a_restart_though_nobody_touches_the_topic() {
+fn a_groups_lag_is_known_after_a_restart_even_if_the_topic_is_unused() {
     let mut broker = coordinator();
     produce(&mut broker, "t", 0, 7);
     commit(&mut broker, "g", "t", 5);
@@ -65,7 +65,7 @@ fn how_far_a_group_is_behind_is_known_after_a_restart_though_nobody_touches_the_
 }
 
 #[test]
-fn an_answer_waits_until_what_it_says_is_durable() {
+fn a_commit_response_waits_until_the_offset_is_durable() {
     let mut broker = coordinator();
     broker.hold_disk(true);
     broker.send(8, &committing("g", "t", 5));
@@ -91,7 +91,7 @@ fn a_commit_is_not_confirmed_if_leadership_was_lost_and_regained_meanwhile() {
 }
 
 #[test]
-fn who_waits_is_sent_away_when_the_topic_goes() {
+fn waiting_members_get_not_coordinator_when_the_offsets_topic_is_deleted() {
     let mut broker = coordinator();
     let first = member_of(&mut broker, "g");
     // A second member waits for the first one to join again.
@@ -125,7 +125,7 @@ fn damage(broker: &Broker) {
 }
 
 #[test]
-fn a_damaged_log_costs_its_own_groups_and_nobody_elses() {
+fn a_damaged_log_affects_only_its_own_groups() {
     let mut broker = coordinator();
     commit(&mut broker, "g0", "t", 5);
     commit(&mut broker, "g1", "t", 6);
@@ -143,7 +143,7 @@ fn a_damaged_log_costs_its_own_groups_and_nobody_elses() {
 }
 
 #[test]
-fn a_log_that_cannot_be_read_for_a_while_costs_its_groups_no_longer_than_that() {
+fn groups_load_once_a_temporarily_unreadable_log_is_readable_again() {
     let mut broker = coordinator();
     commit(&mut broker, "g", "t", 5);
     // After the restart, none of the log is in memory.
@@ -166,7 +166,7 @@ fn a_log_that_cannot_be_read_for_a_while_costs_its_groups_no_longer_than_that() 
 }
 
 #[test]
-fn a_log_without_room_refuses_and_serves_again_later() {
+fn a_commit_fails_on_a_full_disk_and_succeeds_once_there_is_space() {
     let mut broker = coordinator();
     commit(&mut broker, "g", "t", 5);
     broker.fail_syncs(false);
@@ -181,7 +181,7 @@ fn a_log_without_room_refuses_and_serves_again_later() {
 }
 
 #[test]
-fn groups_without_records_follow_their_partition_to_another_folder() {
+fn groups_without_records_follow_their_partition_to_another_log_directory() {
     let settings = vec![("offsets.topic.num.partitions", "1")];
     let mut broker = coordinator_with(Options { settings, folders: 2, ..Options::default() });
     // The partition is already in one of the two log directories.
@@ -206,7 +206,7 @@ fn groups_without_records_follow_their_partition_to_another_folder() {
 }
 
 #[test]
-fn an_offset_behind_the_end_of_the_log_has_no_lag() {
+fn an_offset_beyond_the_end_of_the_log_has_no_lag() {
     let mut broker = coordinator();
     produce(&mut broker, "t", 0, 7);
     for (committed, lag) in [(6, Some(1)), (7, Some(0)), (500, None)] {

@@ -13,7 +13,7 @@ use headwater_protocol::messages::list_groups::ListGroupsRequest;
 use headwater_types::ErrorCode;
 
 #[test]
-fn a_new_group_waits_for_more_members_and_no_longer() {
+fn a_new_group_waits_exactly_the_initial_rebalance_delay() {
     let mut broker = coordinator_with(Options::default());
     let given = broker.ask(5, &joining("g", ""));
     broker.send(5, &joining("g", &given.member_id));
@@ -25,7 +25,7 @@ fn a_new_group_waits_for_more_members_and_no_longer() {
 }
 
 #[test]
-fn a_member_that_falls_silent_is_taken_out_by_the_clock_alone() {
+fn a_silent_member_is_removed_by_its_session_timer() {
     let mut broker = coordinator();
     let silent = member_of(&mut broker, "g");
     let second = broker.connect();
@@ -47,7 +47,7 @@ fn a_member_that_falls_silent_is_taken_out_by_the_clock_alone() {
 }
 
 #[test]
-fn a_member_whose_connection_broke_while_it_joined_is_awaited_no_longer_than_others() {
+fn a_member_that_disconnects_while_joining_expires_after_the_usual_timeout() {
     let mut broker = coordinator();
     let first = member_of(&mut broker, "g");
     let second = broker.connect();
@@ -122,7 +122,7 @@ fn a_member_leaves_in_every_version_and_the_group_is_empty() {
 }
 
 #[test]
-fn a_member_that_is_gone_after_a_restart_is_taken_out_all_the_same() {
+fn a_classic_member_that_is_silent_after_a_restart_still_expires() {
     let mut broker = coordinator();
     member_of(&mut broker, "g");
     broker.kill_and_restart();
@@ -137,7 +137,7 @@ fn a_member_that_is_gone_after_a_restart_is_taken_out_all_the_same() {
 }
 
 #[test]
-fn so_is_one_whose_coordinator_assigns() {
+fn a_consumer_protocol_member_that_is_silent_after_a_restart_still_expires() {
     let mut broker = coordinator();
     let request = ConsumerGroupHeartbeatRequest {
         group_id: "g".into(),

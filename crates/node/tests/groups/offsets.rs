@@ -59,7 +59,7 @@ fn offsets_are_committed_and_fetched_in_every_version() {
 }
 
 #[test]
-fn a_commit_that_the_disk_keeps_waiting_is_given_up_and_may_stand_all_the_same() {
+fn a_commit_that_times_out_on_a_slow_disk_may_still_take_effect() {
     let mut broker = coordinator();
     commit(&mut broker, "g", "t", 5);
     broker.hold_disk(true);
@@ -75,7 +75,7 @@ fn a_commit_that_the_disk_keeps_waiting_is_given_up_and_may_stand_all_the_same()
 }
 
 #[test]
-fn what_does_not_exist_is_refused_and_the_rest_is_committed() {
+fn unknown_partitions_are_rejected_and_the_rest_is_committed() {
     let mut broker = coordinator();
     let mut request = committing("g", "t", 5);
     request.topics.extend(committing("g", "no-such", 5).topics);
@@ -102,7 +102,7 @@ fn what_does_not_exist_is_refused_and_the_rest_is_committed() {
 }
 
 #[test]
-fn several_groups_are_asked_at_once_wherever_they_are_kept() {
+fn one_request_fetches_the_offsets_of_groups_in_different_partitions() {
     let mut broker = coordinator();
     let groups = ["g0", "g1", "g2", "g3"];
     for (offset, group) in (0..).zip(groups) {
@@ -121,7 +121,7 @@ fn several_groups_are_asked_at_once_wherever_they_are_kept() {
 }
 
 #[test]
-fn offsets_go_with_their_topic_and_when_they_are_deleted() {
+fn offsets_are_removed_with_their_topic_and_by_offset_delete() {
     let mut broker = coordinator();
     create(&mut broker, "u", 1);
     commit(&mut broker, "g", "t", 5);
@@ -147,7 +147,7 @@ fn offsets_go_with_their_topic_and_when_they_are_deleted() {
 }
 
 #[test]
-fn who_names_a_group_or_an_offset_again_and_again_is_told_once() {
+fn repeated_groups_and_partitions_appear_once_in_the_response() {
     let mut broker = coordinator();
     create(&mut broker, "u", 1);
     commit(&mut broker, "g", "t", 5);
@@ -173,7 +173,7 @@ fn who_names_a_group_or_an_offset_again_and_again_is_told_once() {
 }
 
 #[test]
-fn who_asks_for_more_offsets_than_an_answer_may_have_is_refused() {
+fn a_request_for_more_offsets_than_a_response_may_hold_is_rejected() {
     let mut broker = coordinator();
     commit(&mut broker, "g", "t", 5);
     let mut request = fetching("g", "t");

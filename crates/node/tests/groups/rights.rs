@@ -44,7 +44,7 @@ fn broker() -> Broker {
 }
 
 #[test]
-fn a_group_is_asked_by_those_who_may() {
+fn group_requests_need_permission_on_the_group() {
     let mut broker = broker();
     let refused = ErrorCode::GroupAuthorizationFailed;
     assert_eq!(super::look_for(&mut broker, "theirs"), refused);
@@ -69,7 +69,7 @@ fn a_group_is_asked_by_those_who_may() {
 }
 
 #[test]
-fn what_may_not_be_seen_is_not_listed() {
+fn unauthorized_groups_and_topics_are_not_listed() {
     let mut broker = broker();
     let listed = broker.ask(5, &ListGroupsRequest::default()).groups;
     assert_eq!(listed.iter().map(|group| &*group.group_id).collect::<Vec<_>>(), ["mine"]);
@@ -85,7 +85,7 @@ fn what_may_not_be_seen_is_not_listed() {
 }
 
 #[test]
-fn an_expression_finds_what_its_member_may_see() {
+fn a_regex_subscription_matches_only_topics_that_its_member_may_describe() {
     let mut broker = broker();
     let request = ConsumerGroupHeartbeatRequest {
         group_id: "new".into(),
@@ -104,7 +104,7 @@ fn an_expression_finds_what_its_member_may_see() {
 const GROUP: acl::Resource = acl::Resource::literal(acl::ResourceType::Group, "g");
 
 #[test]
-fn an_expression_follows_the_acls() {
+fn a_regex_subscription_follows_acl_changes() {
     let mut broker = coordinator_with(Options::with_acls());
     broker.grant("User:*", acl::Operation::Read, GROUP);
     let alice = broker.connect_as("User:alice");
@@ -135,7 +135,7 @@ fn an_expression_follows_the_acls() {
 }
 
 #[test]
-fn a_member_that_loses_its_right_during_a_rebalance_learns_nothing() {
+fn a_member_that_loses_its_permission_during_a_rebalance_learns_nothing() {
     let mut broker = coordinator_with(Options::with_acls());
     broker.grant("User:alice", acl::Operation::Read, GROUP);
     let (first, alice) = (super::member_of(&mut broker, "g"), broker.connect_as("User:alice"));

@@ -40,7 +40,7 @@ fn joining(changelog: &str, replication_factor: i16) -> StreamsGroupHeartbeatReq
 }
 
 #[test]
-fn tasks_come_after_the_changelog_and_survive_a_crash() {
+fn tasks_are_assigned_once_the_changelog_exists_and_survive_a_crash() {
     let mut broker = broker();
     let first = broker.ask(0, &joining("g-store-changelog", 0));
     assert_eq!((first.active_tasks, first.heartbeat_interval_ms), (Some(vec![]), 500));

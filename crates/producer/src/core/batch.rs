@@ -182,7 +182,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sequences_begin_again_behind_the_largest() {
+    fn sequence_numbers_wrap_after_the_maximum() {
         assert_eq!(advance(0, 10), 10);
         assert_eq!(advance(i32::MAX - 1, 1), i32::MAX);
         assert_eq!(advance(i32::MAX, 1), 0);

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_must_fit_each_other() {
+    fn conflicting_settings_are_rejected() {
         assert_eq!(problem(|_| {}), "");
         assert!(problem(|config| config.acks = Acks::Leader).contains("acks=all"));
         assert!(problem(|config| config.in_flight_max = 6).contains("5 at most"));
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn less_is_promised_where_less_is_asked_for() {
+    fn weaker_settings_are_allowed_without_idempotence() {
         let fine = problem(|config| {
             config.idempotence = false;
             config.acks = Acks::None;

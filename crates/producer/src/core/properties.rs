@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_java_is_taken_as_it_is() {
+    fn a_java_properties_file_is_accepted_unchanged() {
         let config = ProducerConfig::from_properties([
             ("bootstrap.servers", "a:1,b:2"),
             ("key.serializer", "org.apache.kafka.common.serialization.StringSerializer"),
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_follow_each_other_as_in_java() {
+    fn dependent_settings_behave_as_in_java() {
         let taken = |key, value| ProducerConfig::from_properties([(key, value)]);
         assert!(!taken("retries", "0").unwrap().idempotence);
         let many = taken("max.in.flight.requests.per.connection", "10").unwrap_err();
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_said_with_what_is_right() {
+    fn config_errors_suggest_the_correct_name_or_value() {
         assert_eq!(
             error("batchsize", "1"),
             "there is no setting batchsize; did you mean batch.size?"
@@ -345,7 +345,7 @@ mod tests {
         value.serializer";
 
     #[test]
-    fn every_listed_setting_is_taken_or_refused_by_name() {
+    fn no_listed_setting_is_reported_as_unknown() {
         for key in KEYS {
             let taken = ProducerConfig::new("h:1").set(key, "1");
             assert!(!matches!(taken, Err(ConfigError::Unknown { .. })), "{key}");

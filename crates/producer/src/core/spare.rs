@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn an_idle_producer_holds_none() {
+    fn an_idle_producer_frees_its_buffers() {
         let mut spare = Spare::default();
         assert_eq!(spare.tidy(5_000, false), u64::MAX);
         spare.give(Bytes::from(vec![7; 100]));
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn memory_that_somebody_reads_is_left_alone() {
+    fn a_shared_buffer_is_not_reused() {
         let mut spare = Spare::default();
         let bytes = Bytes::from(vec![7; 100]);
         spare.give(bytes.clone());

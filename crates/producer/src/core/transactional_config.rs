@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn settings_that_cannot_give_transactions_are_refused() {
+    fn settings_incompatible_with_transactions_are_rejected() {
         for (text, named) in [
             ("linger.ms=1", "transactional.id"),
             ("transactional.id=t\nacks=1", "acks=all"),

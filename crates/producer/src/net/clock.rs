@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_never_behind_the_system() {
+    fn the_cached_clock_is_never_behind_the_system_clock() {
         for mut clock in [WallClock::new(), WallClock { counter: None, ..WallClock::new() }] {
             let end_ms = system_ms() + 20;
             let mut now_ms = 0;

@@ -148,7 +148,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn latencies_are_those_of_late() {
+    fn latency_metrics_cover_only_recent_samples() {
         let start = Instant::now();
         let at = |seconds| start + Duration::from_secs(seconds);
         let latency = Latency::new(start);

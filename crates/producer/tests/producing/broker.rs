@@ -131,7 +131,7 @@ async fn everything_works_with_apache_kafka() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_broker_that_starts_again_gets_everything_once() {
+async fn each_record_is_written_once_across_a_broker_restart() {
     let mut broker = TestBroker::start();
     let bootstrap = broker.bootstrap().to_owned();
     create_topic(&bootstrap, "restarts", 1).await;
@@ -157,7 +157,7 @@ async fn a_broker_that_starts_again_gets_everything_once() {
 
 /// Runs on a paused clock, which advances only when all tasks are idle.
 #[tokio::test(start_paused = true)]
-async fn nobody_waits_for_ever() {
+async fn no_call_hangs_when_no_broker_is_reachable() {
     let producer = Producer::with_transport(config("nobody:1"), Box::new(Refusing)).unwrap();
     let error = producer.send(Record::to("t").value("1")).await.unwrap_err();
     assert!(matches!(error, ProduceError::UnknownTopic { .. }), "{error}");
@@ -178,7 +178,7 @@ impl Transport for Mortal {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_dropped_producer_sends_what_it_has_and_lets_go_of_everything() {
+async fn a_dropped_producer_sends_its_records_and_frees_its_resources() {
     let broker = broker().await;
     let bootstrap = broker.bootstrap();
     create_topic(&bootstrap, "dropped", 1).await;
@@ -256,7 +256,7 @@ async fn a_blocking_producer_may_be_dropped_anywhere() {
 }
 
 #[test]
-fn a_delivery_ends_with_its_runtime() {
+fn a_delivery_fails_when_its_runtime_shuts_down() {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build().unwrap();
     let (producer, delivery, broker) = runtime.block_on(async {
         let broker = broker().await;

@@ -38,7 +38,7 @@ impl ProducerInterceptor for Clumsy {
 }
 
 #[tokio::test]
-async fn an_interceptor_that_panics_costs_no_record() {
+async fn a_panicking_interceptor_loses_no_record() {
     let broker = Broker::start(BrokerOptions::ephemeral().unwrap()).await.unwrap();
     let mut config = ProducerConfig::new(broker.bootstrap());
     config.block_max = Duration::MAX;
@@ -53,7 +53,7 @@ async fn an_interceptor_that_panics_costs_no_record() {
 }
 
 #[tokio::test]
-async fn interceptors_change_records_and_hear_of_their_outcome() {
+async fn interceptors_modify_records_and_receive_their_outcomes() {
     let broker = Broker::start(BrokerOptions::ephemeral().unwrap()).await.unwrap();
     let bootstrap = broker.bootstrap();
     let loud = Arc::new(Loud::default());

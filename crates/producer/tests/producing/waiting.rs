@@ -20,7 +20,7 @@ async fn begin<F: Future>(mut future: Pin<&mut F>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_large_record_finds_room_among_many_small_ones() {
+async fn small_records_do_not_starve_a_large_one_of_buffer_space() {
     let broker = TestBroker::start();
     let config = ProducerConfig {
         buffer_bytes: 1_000_000,
@@ -53,7 +53,7 @@ async fn a_large_record_finds_room_among_many_small_ones() {
 }
 
 #[tokio::test]
-async fn who_gives_up_waiting_for_room_gives_the_next_one_its_turn() {
+async fn a_cancelled_wait_for_buffer_space_wakes_the_next_sender() {
     let broker = TestBroker::start();
     let config = ProducerConfig { buffer_bytes: 10_000, ..ProducerConfig::new(broker.bootstrap()) };
     let producer = Producer::new(config).unwrap();

@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn unknown_kinds_have_a_number() {
+    fn an_unknown_control_type_keeps_its_number() {
         assert_eq!(ControlType::from_key(&[0, 0, 0, 9]), Some(ControlType::Unknown(9)));
         assert_eq!(ControlType::from_key(&[0, 0, 0]), None);
     }

@@ -251,7 +251,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_survives_its_bytes() {
+    fn a_header_round_trips() {
         let bytes: [u8; HEADER_BYTES] = std::array::from_fn(|at| at as u8);
         assert_eq!(BatchHeader::parse(&bytes).unwrap().to_bytes(), bytes);
         assert_eq!(BatchHeader::parse(&bytes[..60]), Err(BatchError::TooShort { bytes: 60 }));

@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn a_wrong_header_checksum_of_old_writers_is_mended() {
+    fn the_wrong_header_checksum_of_old_writers_is_repaired() {
         let text = b"hello hello hello hello hello hello".repeat(20);
         let mut packed = compress(&text).unwrap().to_vec();
         assert_eq!(packed[6], (xxh32(&packed[4..6]) >> 8) as u8);
@@ -280,7 +280,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_that_yields_more_than_the_frame_allows_is_refused_whatever_came_before() {
+    fn an_oversized_block_is_rejected_even_with_a_large_reused_buffer() {
         let block = lz4_flex::block::compress(&vec![7; 64 * 1024 + 1]);
         let size = (block.len() as u32).to_le_bytes();
         let packed = frame_of_64_kib(&[&size[..], &block, &[0; 4]].concat());
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn the_end_mark_may_carry_the_flag_of_plain_blocks() {
+    fn the_end_mark_may_carry_the_uncompressed_flag() {
         let stored = (NOT_COMPRESSED | 3).to_le_bytes();
         for end in [END_MARK, NOT_COMPRESSED] {
             let blocks = [&stored[..], b"abc", &end.to_le_bytes(), b"behind"].concat();
@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn linked_blocks_are_told() {
+    fn linked_blocks_are_detected() {
         let info = FrameInfo::new().block_mode(BlockMode::Linked);
         let mut encoder = FrameEncoder::with_frame_info(info, Vec::new());
         encoder.write_all(&[7; 1000]).unwrap();

@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stays_is_what_it_was() {
+    fn retained_records_are_unchanged() {
         for codec in Codec::ALL.into_iter().filter(|codec| codec.is_built()) {
             let batch = batch(codec);
             let records = batch.records(1 << 20).unwrap();
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_placeholder_has_the_offsets_of_what_is_gone() {
+    fn a_placeholder_covers_the_removed_offsets() {
         let place = |last| ValidBatch::placeholder(Offset(5), Offset(last), LeaderEpoch(3));
         let batch = place(5 + i64::from(i32::MAX)).unwrap();
         assert_eq!(batch.header().last_offset(), Offset(5 + i64::from(i32::MAX)));
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn records_with_lying_offsets_are_refused() {
+    fn records_outside_the_offset_range_of_the_batch_are_rejected() {
         let mut header = *batch(Codec::None).header();
         header.last_offset_delta = 3;
         let records = BatchRecords::new(header, batch(Codec::None).payload());

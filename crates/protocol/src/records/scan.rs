@@ -448,7 +448,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_sound_batch_has_plain_bounds() {
+    fn only_a_valid_batch_has_plain_bounds() {
         let bounds = |records: &[(i64, i32, Option<usize>)]| {
             let bytes =
                 records.iter().flat_map(|&(time, offset, key)| record(time, offset, key, None));
@@ -464,7 +464,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_short_way_reads_what_the_long_way_does(
+        fn the_fast_path_agrees_with_the_full_parser(
             (time, offset) in (-1_000_000..1_000_000_i64, 0..1_000_000),
             key in proptest::option::of(0..3_usize),
             value in proptest::option::of(prop_oneof![0..3_usize, 0..10_000_usize]),

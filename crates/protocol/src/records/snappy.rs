@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_shapes_are_read() {
+    fn raw_and_framed_input_are_both_read() {
         let text: Vec<u8> = (0..100_000u32).map(|n| (n / 97) as u8).collect();
         let framed = compress(&text).unwrap();
         assert!(framed.starts_with(&MAGIC));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_is_not_believed() {
+    fn an_impossible_declared_size_is_rejected() {
         // 2 GiB claimed by six bytes.
         let claim = [0xff, 0xff, 0xff, 0xff, 0x07, 0x00];
         assert!(matches!(decompress(&claim, usize::MAX), Err(CompressionError::Damaged(_))));

@@ -179,7 +179,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_is_read_from_its_begin_after_one_that_was_given_up() {
+    fn an_abandoned_decompression_does_not_affect_the_next_batch() {
         let text = text();
         for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             let packed = compress(codec.into(), &text).unwrap();
@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_decompressed_is_counted_whether_it_is_kept_or_not() {
+    fn streaming_and_full_decompression_are_both_counted() {
         let text = text();
         for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             let packed = compress(codec.into(), &text).unwrap();

@@ -20,7 +20,7 @@ fn read_header(frame: &[u8]) -> (RequestHeader, usize) {
 }
 
 #[test]
-fn the_client_id_is_classic_in_every_header() {
+fn the_client_id_is_never_a_compact_string() {
     for version in ApiKey::Metadata.versions() {
         let mut writer = Writer::new();
         let request = MetadataRequest::default();
@@ -151,7 +151,7 @@ fn records_are_slices_of_the_frame() {
 }
 
 #[test]
-fn what_a_version_cannot_carry_is_named() {
+fn a_value_that_the_version_cannot_carry_gives_a_specific_error() {
     let encode = |request: &FetchRequest, version| request.encode(&mut Writer::new(), version);
     let replica = FetchRequest {
         replica_state: ReplicaState { replica_id: 4, ..ReplicaState::default() },

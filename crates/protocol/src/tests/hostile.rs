@@ -32,18 +32,18 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn noise_is_refused_or_read(noise in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn random_bytes_never_panic_or_exceed_the_memory_limit(noise in proptest::collection::vec(any::<u8>(), 0..300)) {
         every_message_survives(&Bytes::from(noise));
     }
 
     #[test]
-    fn small_numbers_are_refused_or_read(noise in proptest::collection::vec(0u8..6, 0..300)) {
+    fn small_random_bytes_never_panic_or_exceed_the_memory_limit(noise in proptest::collection::vec(0u8..6, 0..300)) {
         every_message_survives(&Bytes::from(noise));
     }
 }
 
 #[test]
-fn a_count_beyond_the_bytes_is_refused_before_memory_is_claimed() {
+fn a_count_larger_than_the_input_is_rejected_before_allocating() {
     let mut reader = Reader::new(Bytes::from_static(&[0x7f, 0xff, 0xff, 0xff, 0, 0]));
     assert_eq!(
         MetadataRequest::decode(&mut reader, 1),
@@ -66,7 +66,7 @@ fn a_million_topics_cost_no_more_than_the_caller_allows() {
 }
 
 #[test]
-fn null_negative_and_trailing_are_named() {
+fn nulls_negative_lengths_and_trailing_bytes_give_specific_errors() {
     let fetch =
         |bytes: &'static [u8]| FetchRequest::decode(&mut Reader::new(Bytes::from_static(bytes)), 4);
     // The topics array has the length -1, then -2.

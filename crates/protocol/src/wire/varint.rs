@@ -93,7 +93,7 @@ mod tests {
     use bytes::BytesMut;
 
     #[test]
-    fn unsigned_values_are_those_of_kafka() {
+    fn unsigned_varints_match_kafka() {
         for (value, hex) in [
             (0, &[0x00][..]),
             (127, &[0x7f]),
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn zigzag_values_are_those_of_kafka() {
+    fn zigzag_varints_match_kafka() {
         for (value, hex) in [
             (0, &[0x00][..]),
             (-1, &[0x01]),

@@ -23,7 +23,7 @@ fn report(replica: BrokerId, log_end: i64, durable_end: i64) -> FollowerReport {
 }
 
 #[test]
-fn alone_and_replicated_an_append_commits_at_once() {
+fn a_sole_replica_without_fsync_commits_an_append_at_once() {
     let mut leader = leader(Durability::Replicated, &[ME]);
     assert_eq!(leader.appended(EndOffset(12)), Some(EndOffset(12)));
     assert_eq!(leader.appended(EndOffset(12)), None, "no news");
@@ -38,7 +38,7 @@ fn with_fsync_only_a_sync_commits() {
 }
 
 #[test]
-fn a_sync_of_its_own_is_no_wait_for_others() {
+fn waiting_for_the_local_sync_does_not_count_as_waiting_for_followers() {
     let mut leader = leader(Durability::Fsync, &[ME, OTHER]);
     leader.appended(EndOffset(12));
     assert!(leader.waits_for_others(EndOffset(12)));
@@ -115,7 +115,7 @@ fn decided(in_sync: &[BrokerId]) -> InSyncAnswer {
 }
 
 #[test]
-fn a_silent_follower_leaves_and_counts_until_the_controller_agrees() {
+fn a_silent_follower_counts_until_the_controller_removes_it_from_the_isr() {
     let mut leader = leader(Durability::Fsync, &[ME, OTHER]);
     assert_eq!(review(&mut leader, 1_000), None);
     assert_eq!(review(&mut leader, 10_000), None, "it may just have started");
@@ -133,7 +133,7 @@ fn a_silent_follower_leaves_and_counts_until_the_controller_agrees() {
 }
 
 #[test]
-fn a_follower_that_lacks_records_for_long_leaves() {
+fn a_follower_that_lags_too_long_leaves_the_isr() {
     let mut leader = leader(Durability::Fsync, &[ME, OTHER]);
     fetch(&mut leader, OTHER, 10, 0);
     assert_eq!(review(&mut leader, 0), None);
@@ -158,7 +158,7 @@ fn a_follower_of_a_busy_leader_keeps_up_though_it_is_always_behind() {
 }
 
 #[test]
-fn a_follower_joins_at_the_high_watermark_which_waits_for_it() {
+fn the_high_watermark_waits_for_a_follower_that_is_joining_the_isr() {
     let mut leader = leader(Durability::Fsync, &[ME]);
     fetch(&mut leader, OTHER, 4, 1_000);
     assert_eq!(review(&mut leader, 1_000), None, "it has never had all records");
@@ -175,7 +175,7 @@ fn a_follower_joins_at_the_high_watermark_which_waits_for_it() {
 }
 
 #[test]
-fn a_follower_that_has_not_reached_the_start_of_the_leader_does_not_join() {
+fn a_follower_below_the_leader_epoch_start_offset_does_not_join_the_isr() {
     let start = LeaderStart {
         me: ME,
         epoch: EPOCH,
@@ -209,7 +209,7 @@ fn with_fsync_a_follower_joins_only_when_it_has_synced_the_committed_records() {
 }
 
 #[test]
-fn a_follower_that_starts_again_is_met_anew() {
+fn the_leader_resets_the_state_of_a_restarted_follower() {
     let mut leader = leader(Durability::Fsync, &[ME, OTHER]);
     fetch(&mut leader, OTHER, 10, 0);
     let log = LogPosition { latest_epoch: LeaderEpoch::NONE, ..LogPosition::default() };
@@ -240,7 +240,7 @@ fn nothing_is_committed_with_too_few_in_sync() {
 }
 
 #[test]
-fn nothing_is_committed_while_another_replica_may_be_elected_without_it() {
+fn nothing_is_committed_while_a_replica_outside_the_isr_is_eligible_to_lead() {
     let mut leader = leader(Durability::Replicated, &[ME]);
     let terms =
         |partition_epoch, has_eligible| InSyncTerms { partition_epoch, min: 1, has_eligible };
@@ -263,7 +263,7 @@ fn a_replica_that_has_joined_and_left_is_not_waited_for() {
 }
 
 #[test]
-fn a_report_that_was_overtaken_takes_nothing_back() {
+fn an_out_of_order_fetch_does_not_move_the_follower_position_back() {
     let mut leader = leader(Durability::Fsync, &[ME, OTHER]);
     fetch(&mut leader, OTHER, 10, 2);
     fetch(&mut leader, OTHER, 8, 1);
@@ -273,7 +273,7 @@ fn a_report_that_was_overtaken_takes_nothing_back() {
 }
 
 #[test]
-fn producers_do_not_wait_for_a_follower_that_has_much_to_catch_up_with() {
+fn producers_do_not_wait_for_a_follower_that_is_far_behind() {
     let mut leader = leader(Durability::Fsync, &[ME]);
     // It has what the leader had five seconds before, which is enough to stay in sync.
     for second in 0..20 {
@@ -288,7 +288,7 @@ fn producers_do_not_wait_for_a_follower_that_has_much_to_catch_up_with() {
 }
 
 #[test]
-fn a_refusal_does_not_tell_what_became_of_an_earlier_wish() {
+fn a_rejected_isr_change_leaves_an_earlier_request_pending() {
     let mut leader = leader(Durability::Fsync, &[ME]);
     fetch(&mut leader, OTHER, 10, 0);
     assert_eq!(review(&mut leader, 0), Some(vec![(1, -1), (2, 7)]));
@@ -303,7 +303,7 @@ fn a_refusal_does_not_tell_what_became_of_an_earlier_wish() {
 }
 
 #[test]
-fn metadata_that_decides_nothing_new_leaves_a_wish_open() {
+fn metadata_with_the_same_partition_epoch_leaves_an_isr_change_pending() {
     let mut leader = leader(Durability::Fsync, &[ME]);
     fetch(&mut leader, OTHER, 10, 0);
     assert_eq!(review(&mut leader, 0), Some(vec![(1, -1), (2, 7)]));

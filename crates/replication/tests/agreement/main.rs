@@ -62,7 +62,7 @@ fn one_committed() -> Cluster {
 
 /// KIP-101: the follower's high watermark lags, so the follower must not truncate to it.
 #[test]
-fn a_follower_that_restarts_keeps_what_it_does_not_know_to_be_committed() {
+fn a_restarted_follower_keeps_records_above_its_high_watermark() {
     let mut cluster = one_committed();
     cluster.run(&[Restart(1), Elect(1), Learn(1)]);
     assert_eq!(cluster.lengths(), [1, 1, 1]);
@@ -72,7 +72,7 @@ fn a_follower_that_restarts_keeps_what_it_does_not_know_to_be_committed() {
 
 /// KIP-279: after two elections the logs differ in more than one epoch.
 #[test]
-fn a_follower_goes_back_to_the_last_common_epoch() {
+fn a_follower_truncates_to_the_last_common_epoch() {
     let mut cluster = one_committed();
     // Replica 1 leads in epoch 2 and replica 2 in epoch 3, and neither replicates its records.
     cluster.run(&[Elect(1), Learn(1), Append(1), Append(1)]);
@@ -84,7 +84,7 @@ fn a_follower_goes_back_to_the_last_common_epoch() {
 
 /// KAFKA-10706: replica 0 has an epoch without records, which the others have never heard of.
 #[test]
-fn an_epoch_without_records_does_not_keep_logs_apart() {
+fn logs_converge_despite_an_epoch_without_records() {
     let mut cluster = one_committed();
     cluster.run(&[Elect(1), Learn(1), Append(1), Elect(0), Learn(0), Elect(1), Learn(1)]);
     cluster.settle();
@@ -93,7 +93,7 @@ fn an_epoch_without_records_does_not_keep_logs_apart() {
 
 /// KAFKA-15608: the new leader has not written yet, but must still know where its epoch begins.
 #[test]
-fn a_leader_that_has_not_written_yet_has_others_cut_their_logs() {
+fn followers_truncate_even_if_the_new_leader_has_not_written_yet() {
     let mut cluster = one_committed();
     cluster.run(&[Elect(0), Learn(0), Append(0), Append(0), Elect(1), Learn(1)]);
     cluster.settle();
@@ -102,7 +102,7 @@ fn a_leader_that_has_not_written_yet_has_others_cut_their_logs() {
 
 /// KAFKA-18723: the response is read from a log that has since followed a new leader.
 #[test]
-fn a_late_answer_brings_nothing_newer_than_its_epoch() {
+fn a_late_fetch_response_appends_no_batch_of_a_newer_epoch() {
     let mut cluster = one_committed();
     cluster.run(&[Fetch(2), Deliver(0)]);
     // The response to replica 2 is in flight. Replica 0 now follows replica 1.

@@ -125,7 +125,7 @@ fn a_host_is_compared_as_an_address() {
 }
 
 #[test]
-fn a_right_on_some_topic_needs_an_acl_that_is_not_overridden() {
+fn permission_on_some_topic_needs_an_acl_that_is_not_overridden() {
     for (allowed, denied, expected) in [
         ("ab", "ac", true),
         ("ab", "ab", false),
@@ -149,7 +149,7 @@ fn a_right_on_some_topic_needs_an_acl_that_is_not_overridden() {
 }
 
 #[test]
-fn an_acl_names_single_values() {
+fn an_acl_with_wildcard_codes_or_invalid_fields_is_rejected() {
     let (good, long) = (acl("allow User:a read t"), "x".repeat(32_768));
     let good = good.fields();
     for (fields, error) in [
@@ -210,7 +210,7 @@ fn any_acl() -> impl Strategy<Value = Acl> {
 
 proptest! {
     #[test]
-    fn the_index_answers_like_a_list(changes in prop::collection::vec((any_acl(), any::<bool>()), 0..40), probe in any_acl(), open in any::<[bool; 5]>()) {
+    fn the_index_agrees_with_a_plain_list(changes in prop::collection::vec((any_acl(), any::<bool>()), 0..40), probe in any_acl(), open in any::<[bool; 5]>()) {
         let (mut acls, mut list) = (Acls::default(), BTreeSet::new());
         for (acl, _) in &changes {
             assert_eq!(acls.insert(acl.clone()), list.insert(acl.clone()));

@@ -201,7 +201,7 @@ fn cve_2024_56128_a_valid_proof_needs_the_whole_nonce() {
 }
 
 #[test]
-fn an_unknown_user_gets_a_steady_challenge_of_the_usual_shape() {
+fn an_unknown_user_gets_a_stable_and_realistic_challenge() {
     let [known, unknown, again, other] =
         ["alice", "bob", "bob", "carol"].map(|user| challenged(user).1);
     assert_eq!(unknown, again);
@@ -386,7 +386,7 @@ fn malformed_first_messages_are_refused() {
 
 proptest! {
     #[test]
-    fn noise_logs_nobody_in(
+    fn random_messages_never_authenticate(
         first in "(n,,|n,a=)?(n=|,r=|=2C|\\x01auth=Bearer |e30|[aé=,.\\x00\\x01]){0,9}",
         second in "(c=biws|,r=|,p=|AAAA|[é=,\\x01]){0,6}",
     ) {

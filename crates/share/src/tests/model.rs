@@ -380,7 +380,7 @@ impl World {
 
 proptest! {
     #[test]
-    fn no_record_is_lost_and_no_confirmed_acceptance_returns(
+    fn no_record_is_lost_or_redelivered_after_a_confirmed_accept(
         limit in 2..6_i16,
         has_dead_letters in any::<bool>(),
         ops in prop::collection::vec(any_op(), 0..150),

@@ -117,7 +117,7 @@ fn the_window_begins_at_the_oldest_open_record() {
 }
 
 #[test]
-fn offsets_without_records_move_the_start_and_fill_no_window() {
+fn offsets_without_records_advance_the_start_and_do_not_count_toward_the_window() {
     let far = 1 << 62;
     let log = [skipped(0, 0), data(1, 2), skipped(3, 500), data(far, far), data(far + 1, far + 1)];
     let mut queue = Queue::new(Limits { record_locks: 3, ..LIMITS }, &log);
@@ -218,7 +218,7 @@ fn a_shrunk_or_last_delivery_is_alone_in_its_response() {
 }
 
 #[test]
-fn a_record_that_crashes_its_member_takes_no_other_with_it() {
+fn a_poison_record_is_the_only_record_dropped() {
     for delivery_count in 2..=10 {
         let mut queue = Queue::new(Limits { delivery_count, ..LIMITS }, &[data(0, 99)]);
         while let Some(&(first, last, _)) = queue.fetch(500).first() {
@@ -323,7 +323,7 @@ fn acknowledgements_share_the_next_write_and_a_failed_one_is_repeated() {
 }
 
 #[test]
-fn a_dead_letter_follows_its_write_and_holds_the_start() {
+fn a_dead_letter_waits_for_its_state_write_and_holds_back_the_start_offset() {
     let limits = Limits { has_dead_letters: true, ..LIMITS };
     let mut queue = Queue::load(limits, &[data(0, 3)], 0, &[stored(0, 0, Available, 4)]);
     queue.fetch(4);

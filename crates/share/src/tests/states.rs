@@ -293,7 +293,7 @@ fn the_largest_state_fits_into_a_batch() {
 }
 
 #[test]
-fn a_failed_append_is_taken_back() {
+fn a_failed_append_is_rolled_back() {
     let mut coordinator = with_a_leader();
     coordinator.is_disk_full = true;
     for op in [write(3, 4, 9, &[]), read(8), initialize(7, 0), DELETE] {
@@ -355,7 +355,7 @@ fn a_checkpoint_makes_the_log_before_it_redundant() {
 }
 
 #[test]
-fn a_failed_append_calls_the_checkpoint_off() {
+fn a_failed_append_cancels_the_checkpoint() {
     for good_ticks in 0..2 {
         let mut coordinator = with_large_states();
         coordinator.tell(StateNews::Checkpoint(Offset(6)));

@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_was_made_is_read_and_a_wrong_byte_seen() {
+    fn a_batch_round_trips_and_a_wrong_byte_is_detected() {
         let bytes = batch(70, 3, 5, None).expect("a batch");
         let fetched = read(bytes.clone(), 1).expect("sound");
         assert_eq!((fetched.records, fetched.next), (vec![(1, 71), (2, 72)], 3));

@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_cluster_has_a_limit_of_its_own() {
+    fn the_cluster_has_its_own_real_time_limit() {
         let (watchdog, before) = (Watchdog::default(), Instant::now());
         watchdog.watch("p", 7, || {});
         assert_eq!(watchdog.check(Duration::ZERO, before + EVENT_TIME_MAX), Ok(()));

@@ -282,7 +282,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_has_another_copy_rots() {
+    fn only_rebuildable_files_and_victim_topics_may_rot() {
         let may = |path: &str| may_rot(Path::new(path));
         assert!(may("/logs-0/stable-1-0/00000000000000000000.index"));
         assert!(may("/logs-0/victim-0-3/00000000000000000000.log"));

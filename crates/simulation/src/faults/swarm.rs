@@ -187,7 +187,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_hour_has_as_many_faults_as_promised() {
+    fn an_hour_has_the_expected_number_of_faults() {
         let faults: Vec<Fault> = (0..40).flat_map(|seed| draw(seed, 1, 0, HOUR / 20)).collect();
         let count = |wanted: fn(&FaultKind) -> bool| {
             faults.iter().filter(|fault| wanted(&fault.kind)).count()
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn every_seed_lacks_something_else() {
+    fn seeds_leave_out_different_kinds_of_faults() {
         let lacks_kills = (0..40)
             .filter(|seed| {
                 let faults = draw(*seed, 1, 0, HOUR);

@@ -110,7 +110,7 @@ mod tests {
     const ONE: BrokerId = BrokerId(1);
 
     #[test]
-    fn a_bound_may_be_reached_and_not_passed() {
+    fn a_bound_may_be_reached_but_not_exceeded() {
         let broken = [4, 5].map(|held| {
             let account = Account { name: "sessions", held, bound: 4 };
             BoundedAccounts.see(&Sight::Holds { broker: ONE, account }).is_some()
@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_topic_a_copy_of_a_move_and_a_ticket_must_be_gone_at_rest() {
+    fn deleted_topics_future_replicas_and_leaked_parked_requests_are_reported_at_rest() {
         let image = Image::default();
         let kept = ["/logs-0/meta.properties", "/logs-0/t-0.7-delete/0.log"].map(|path| (path, 1));
         let left = ["/logs-0/gone-0/0.log", "/logs-0/t-0.7-future/0.log"].map(|path| (path, 2));

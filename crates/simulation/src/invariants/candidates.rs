@@ -79,7 +79,7 @@ mod tests {
     }
 
     #[test]
-    fn a_new_leader_that_knows_less_must_not_tell_it() {
+    fn a_new_leader_must_not_report_a_lagging_high_watermark() {
         let (state, mut rule) = (PartitionImage::default(), KnownEnds);
         let broken = [(1, 9, true), (2, 8, false), (2, 8, true), (2, 9, true)]
             .map(|(broker, end, tells)| rule.see(&running(&state, broker, end, tells)).is_some());
@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_leader_of_the_newest_epoch_must_count_all() {
+    fn only_the_leader_of_the_newest_epoch_must_wait_for_the_whole_isr() {
         let (all, leader_epoch) = ([1, 2, 3].map(BrokerId), LeaderEpoch(5));
         let state = PartitionImage { isr: all[..2].to_vec(), leader_epoch, ..Default::default() };
         let broken = [(5, 3), (5, 1), (4, 1)].map(|(epoch, count)| {

@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_value_at_an_offset_is_told() {
+    fn a_changed_value_at_an_offset_is_reported() {
         let mut chains = LogChains::default();
         let mut see = |offset, value| chains.see(&Sight::Record { key: Key(1), offset, value });
         assert_eq!(see(5, 50), None);

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn a_raise_counts_for_later_records_and_a_lower_minimum_at_once() {
+    fn a_raised_minimum_applies_to_later_records_and_a_lowered_one_at_once() {
         let mut rule = EnoughCopies::default();
         let broken =
             [(2, 5), (1, 6), (2, 7), (2, 7), (2, 8)].map(|step| is_broken(&mut rule, step));
@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn a_raise_does_not_count_while_a_machine_has_older_metadata() {
+    fn a_raised_minimum_does_not_apply_while_a_machine_has_older_metadata() {
         let applied = [(MachineId(0), EndOffset(1))].into();
         let mut rule = EnoughCopies { applied, newest: EndOffset(2), ..EnoughCopies::default() };
         assert_eq!([(1, 6), (2, 7), (2, 8)].map(|step| is_broken(&mut rule, step)), [false; 3]);

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_record_that_was_deleted_and_is_read_is_told() {
+    fn reading_a_deleted_record_is_reported() {
         let mut deleted = DeletedRecords::default();
         let key = Key(1);
         assert_eq!(deleted.see(&Sight::LastReading { key, offset: 0 }), None);

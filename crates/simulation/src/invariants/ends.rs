@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_step_back_is_told() {
+    fn a_high_watermark_that_moves_back_is_reported() {
         let mut marks = HighWatermarks::default();
         let mut see = |reader, offset| {
             marks.see(&Sight::HighWatermark { reader: Process(reader), key: Key(1), offset })

@@ -62,7 +62,7 @@ mod tests {
     use crate::invariants::Known;
 
     #[test]
-    fn a_wish_counts_only_for_the_run_that_it_names() {
+    fn an_isr_request_counts_only_for_the_broker_epoch_that_it_names() {
         let strangers = [7, 8].map(|epoch| {
             let state = |isr: &[i32]| PartitionImage {
                 leader: Some(BrokerId(1)),

@@ -78,7 +78,7 @@ mod tests {
     use headwater_types::{PartitionIndex, Uuid};
 
     #[test]
-    fn two_leaders_of_an_epoch_are_told() {
+    fn two_leaders_in_one_epoch_are_reported() {
         let mut leaders = OneLeader::default();
         let partition = TopicPartition { topic: Uuid::ZERO, partition: PartitionIndex(1) };
         let mut see = |epoch, leader| {

@@ -138,7 +138,7 @@ mod tests {
     }
 
     #[test]
-    fn each_misfit_of_the_sets_is_named() {
+    fn each_inconsistency_of_isr_and_elr_is_reported() {
         let one = || vec![BrokerId(1)];
         let sound = PartitionImage { replicas: one(), elr: one(), ..PartitionImage::default() };
         assert_eq!(see(&mut SoundSets, &sound), None);
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn no_replica_is_eligible_beside_enough_in_sync() {
+    fn the_elr_must_be_empty_when_the_isr_is_large_enough() {
         let (isr, elr) = (vec![BrokerId(1)], vec![BrokerId(2)]);
         let replicas = vec![BrokerId(1), BrokerId(2)];
         let state = PartitionImage { replicas, isr, elr, ..PartitionImage::default() };

@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_candidate_has_no_vote_left() {
+    fn a_candidate_cannot_vote_for_another_node_in_its_term() {
         let refusal = RaftMessage { reject: true, ..message(VOTE, 1, 4) };
         let sent = [message(REQUEST_VOTE, 1, 4), refusal, message(VOTE, 1, 5), message(VOTE, 1, 4)];
         assert_eq!(broken(OneVote::default(), sent), [false, false, false, true]);
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_identity_of_the_lost_disk_must_be_silent() {
+    fn only_the_raft_id_of_the_lost_disk_must_not_send_again() {
         let node = headwater_types::BrokerId(1);
         let old = headwater_controller::core::raft_id_of(node);
         let mut rule = NewIdentity::default();
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn a_promise_is_on_the_disk_unless_a_later_term_is() {
+    fn votes_and_acknowledged_entries_are_on_disk_unless_a_later_term_is() {
         for kind in [VOTE, APPENDED] {
             let message = &RaftMessage { index: 7, ..message(kind, 1, 4) };
             let broken =
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_lost_disk_ends_the_promise_of_a_committed_entry() {
+    fn a_voter_must_keep_a_committed_entry_unless_its_disk_is_lost() {
         let (node, mut rule) = (BrokerId(1), KeptPromises::default());
         let from = headwater_controller::core::raft_id_of(node);
         for (kind, index) in [(VOTE, 0), (APPENDED, 7), (APPENDED, 5)] {

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn epochs_rise_up_to_the_leaders() {
+    fn epochs_never_fall_or_exceed_the_leader_epoch() {
         let broken = [[1, 5], [2, 1], [1, 6]].map(|epochs| {
             let replica = Replica { epochs: epochs.map(LeaderEpoch).into(), ..sound() };
             breaks(EpochsInOrder, &replica, false)
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_front_is_reported() {
+    fn a_wrongly_advanced_log_start_is_reported() {
         assert!(!breaks(KeptFronts, &sound(), false));
         assert!(breaks(KeptFronts, &Replica { start: Offset(1), ..sound() }, false));
     }

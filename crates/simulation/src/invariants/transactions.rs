@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn two_outcomes_of_an_epoch_are_reported_in_the_second_protocol() {
+    fn two_outcomes_of_an_epoch_are_reported_in_transaction_protocol_v2() {
         let rule = &mut OneOutcome::default();
         let seen = [(true, true), (true, true), (false, false), (false, true)];
         let broken = seen.map(|(commits, raises)| breaks(rule, "t", marked(commits, raises)));
@@ -261,7 +261,7 @@ mod tests {
     }
 
     #[test]
-    fn a_marker_needs_its_decision_unless_that_may_be_compacted() {
+    fn a_marker_needs_its_prepare_record_unless_that_may_be_compacted() {
         let broken = [(true, 0), (false, 0), (false, 1)].map(|(commits, first)| {
             let rule = &mut PreparedMarkers::default();
             let records = (first..2).map(|offset| (offset, 0)).collect();

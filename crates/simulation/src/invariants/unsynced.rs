@@ -32,7 +32,7 @@ mod tests {
     use headwater_types::{BrokerId, EndOffset};
 
     #[test]
-    fn unsynced_records_need_their_entry() {
+    fn a_topic_with_unsynced_committed_records_must_be_listed() {
         let state = PartitionImage::default();
         let log = LedLog { high_watermark: EndOffset(1), ..LedLog::default() };
         let broken = [true, false].map(|is_listed| {

@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn deadlines_come_when_the_clock_says_so_however_it_drifts() {
+    fn deadlines_follow_the_drifting_clock() {
         for drift_ppm in [-500, 0, 500] {
             let clock = Clock::new(3, drift_ppm);
             for ms in [1, 1_000, 86_400_000] {

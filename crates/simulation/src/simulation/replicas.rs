@@ -334,7 +334,7 @@ mod tests {
     use headwater_types::{PartitionIndex, TopicPartition};
 
     #[test]
-    fn a_record_of_a_program_is_compared_with_other_answers_and_with_the_disk() {
+    fn a_programs_record_is_compared_with_other_responses_and_with_the_disk() {
         for (contents, expected) in [(7..8, "another record at 0"), (7..9, "two records")] {
             let plan = Plan::draw_with_machines(2, 1).unwrap().shortened(40).calm();
             let mut simulation = Simulation::new(plan, Trace::default());

@@ -59,7 +59,7 @@ fn a_large_segment_is_read_in_chunks() {
 }
 
 #[test]
-fn a_read_keeps_its_bounds() {
+fn a_read_respects_its_offset_and_size_limits() {
     let (store, mut leader) = (new_store(), Leader::first(&[10]));
     let chunk = chunk(&store, &leader.settle(&store), 0, 0);
     let size = leader.log.bytes(0, 2).len();

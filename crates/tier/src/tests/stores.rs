@@ -107,7 +107,7 @@ fn a_file_store_stays_below_its_root_and_removes_old_temporary_files() {
 }
 
 #[test]
-fn a_store_that_ignores_a_condition_is_refused() {
+fn a_store_that_ignores_write_conditions_is_rejected() {
     for store in [
         Memory { ignores_absence: true, ..Memory::default() },
         Memory { ignores_versions: true, ..Memory::default() },

@@ -29,7 +29,7 @@ fn only_stable_segments_are_uploaded_and_an_idle_step_calls_nothing() {
 }
 
 #[test]
-fn a_new_replica_starts_at_the_first_sound_snapshot() {
+fn a_new_replica_starts_at_the_first_intact_snapshot() {
     let (store, mut leader) = (new_store(), Leader::first(&[10, 20, 30]));
     let manifest = leader.settle(&store);
     let key = |number: usize| place().key(&manifest.segments[number], "snapshot");
@@ -89,7 +89,7 @@ fn future_timestamps_keep_a_segment_in_the_store_but_not_on_disk() {
 }
 
 #[test]
-fn two_unclean_elections_cut_the_manifest_and_keep_the_objects() {
+fn two_unclean_elections_truncate_the_manifest_and_keep_the_objects() {
     let (store, mut first) = (new_store(), Leader::first(&[10, 20, 30]));
     first.settle(&store);
     let mut second = Leader::new(2, first.log.replica(14));
@@ -180,7 +180,7 @@ fn another_cluster_takes_a_topic_over_with_a_blank_log() {
 }
 
 #[test]
-fn a_missing_manifest_is_never_written_anew() {
+fn a_missing_manifest_is_never_recreated() {
     let (store, mut first) = (new_store(), Leader::first(&[10]));
     first.settle(&store);
     store.delete(&place().manifest_key()).unwrap();

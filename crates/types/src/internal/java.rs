@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn hashes_are_javas() {
+    fn hash_codes_match_java() {
         assert_eq!(hash("polygenelubricants"), i32::MIN);
         assert_eq!(hash("billing"), -109_829_509);
         // A character beyond 16 bits counts as two UTF-16 units.

@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn inherited_values_are_copied_and_those_of_the_cluster_are_not() {
+    fn inherited_values_are_copied_but_cluster_specific_configs_are_not() {
         let wanted = wanted(&[
             ("cleanup.policy", "delete", ConfigSource::Default),
             ("retention.ms", "-1", ConfigSource::StaticBroker),
@@ -210,7 +210,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_config_is_left_out_and_named_unless_it_is_a_default() {
+    fn a_rejected_config_is_omitted_and_reported_unless_it_is_a_default() {
         let wanted = wanted(&[
             ("max.compaction.lag.ms", "5", ConfigSource::DynamicTopic),
             ("min.compaction.lag.ms", "6", ConfigSource::DynamicTopic),

@@ -151,7 +151,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_ends_must_stand_still_for_the_whole_time() {
+    fn end_offsets_must_be_unchanged_for_the_whole_quiet_period() {
         let ends = |end: i64| Ends::from([("orders".to_owned(), vec![end])]);
         let mut cutover = Cutover::default();
         assert!(!cutover.is_quiet(&ends(1), 0));

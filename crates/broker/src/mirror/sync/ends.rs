@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn a_producer_is_reported_until_the_ends_stand_still() {
+    fn a_producer_is_reported_until_the_end_offsets_stop_changing() {
         let mut growth = Growth::default();
         let counts = [(1, 0), (2, 100), (2, 200), (2, 100 + QUIET_MS)].map(|(end, now_ms)| {
             let mut notes = Notes::default();

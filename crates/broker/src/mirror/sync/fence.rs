@@ -173,7 +173,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_fence_counts_as_one() {
+    fn only_a_literal_write_denial_for_everyone_is_a_fence() {
         let prefixed = Resource::prefixed(ResourceType::Topic, "orders");
         let literal = Resource::literal(ResourceType::Topic, "orders");
         assert!(is_fence(&acl("orders").unwrap()));

@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn an_offset_beyond_our_end_is_limited_and_loses_its_epoch() {
+    fn an_offset_beyond_our_end_is_clamped_and_loses_its_epoch() {
         let source = offsets(&[(0, 10, Some(3)), (1, 11, Some(3)), (2, 4, Some(3)), (3, 1, None)]);
         let ends: Ends = [("orders".to_owned(), vec![10, 10, 10])].into();
         let changed = changes(source, &offsets(&[(2, 4, Some(3))]), &ends);
@@ -255,7 +255,7 @@ mod tests {
     }
 
     #[test]
-    fn a_group_that_has_had_members_here_is_overwritten_only_in_reverse() {
+    fn a_group_that_had_local_members_is_overwritten_only_by_a_reverse_mirror() {
         let group = |protocol_type: &str, state| GroupListing {
             group: "billing".to_owned(),
             protocol_type: protocol_type.to_owned(),

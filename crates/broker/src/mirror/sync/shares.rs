@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_start_is_limited_to_our_end_and_set_only_if_the_state_differs() {
+    fn a_start_offset_is_clamped_to_our_end_and_set_only_if_the_state_differs() {
         let source = [Some(11), Some(4), Some(4), None, Some(1)];
         let source: Vec<_> = (0..).zip(source).map(|(at, start)| (at, start, Some(2))).collect();
         let ours = offsets(&[(1, Some(4), None), (2, Some(4), Some(0)), (3, Some(2), None)]);

@@ -121,7 +121,7 @@ fn every_call_can_be_sent_in_every_version_that_can_express_it() {
 }
 
 #[test]
-fn a_place_in_a_log_is_asked_for_since_the_version_that_has_it() {
+fn each_offset_spec_needs_the_version_that_introduced_it() {
     let since = |spec, read_committed| {
         let offsets = ListOffsets {
             partitions: [(PartitionKey::new("t", 0), spec)].into(),
@@ -175,7 +175,7 @@ fn an_offset_of_minus_one_is_none() {
 }
 
 #[test]
-fn a_deleted_topic_is_found_by_what_it_was_asked_by() {
+fn a_deletion_result_uses_the_name_or_id_from_the_request() {
     let id = Uuid([7; 16]);
     let by_name = TopicKey::Name("t".to_owned());
     let result = |name: Option<&str>, topic_id| DeleteTopicsResponse {
@@ -198,7 +198,7 @@ fn a_deleted_topic_is_found_by_what_it_was_asked_by() {
 }
 
 #[test]
-fn a_created_topic_says_what_the_broker_says() {
+fn a_created_topic_has_only_the_values_that_the_broker_reported() {
     let call = CreateTopics::default();
     let mut response = CreateTopicsResponse::default();
     response.topics.push(Default::default());
@@ -272,7 +272,7 @@ fn pages_are_put_together() {
 }
 
 #[test]
-fn a_cursor_that_does_not_move_on_ends_the_paging() {
+fn a_cursor_that_does_not_advance_ends_the_paging() {
     let mut pages = TopicPages::new(names(&["a", "b"]));
     pages.answered(page(&[("a", &[0])], Some(("a", 1))));
     pages.answered(page(&[("a", &[1])], Some(("a", 1))));
@@ -290,7 +290,7 @@ fn no_topics_need_no_page() {
 }
 
 #[test]
-fn resources_go_where_they_are_known() {
+fn config_requests_are_routed_by_resource_type() {
     use crate::core::Destination;
     let configs = DescribeConfigs::default();
     let alteration = AlterConfigs::default();
@@ -304,7 +304,7 @@ fn resources_go_where_they_are_known() {
 }
 
 #[test]
-fn a_refusal_tells_who_what_and_why() {
+fn an_error_message_names_the_resource_the_reason_and_the_api() {
     let refusal = |code, message| {
         let subject = || Subject::Topic("t".to_owned());
         Refusal::from_code(ApiKey::CreateTopics, subject, code, message)

@@ -103,7 +103,7 @@ async fn a_connection_that_the_server_has_closed_is_replaced() {
 }
 
 #[tokio::test]
-async fn a_read_outlasts_a_restart_that_has_left_several_dead_connections() {
+async fn a_get_survives_a_restart_that_left_several_dead_connections() {
     let server = Server::start(1).await;
     let client = server.client();
     // Each of these calls is the first one on its connection.
@@ -141,7 +141,7 @@ async fn an_idle_connection_is_closed_in_time() {
 }
 
 #[tokio::test]
-async fn a_change_gets_a_new_connection_and_is_sent_once() {
+async fn a_post_gets_a_new_connection_and_is_sent_once() {
     let mut good = Server::start(1).await;
     let alone = good.client();
     connections(&alone, "/").await;

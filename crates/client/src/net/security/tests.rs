@@ -6,7 +6,7 @@ use crate::ClientConfig;
 const PLAIN: &str = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n";
 
 #[test]
-fn a_setting_that_cannot_be_honoured_is_named_and_its_secret_is_not() {
+fn an_error_names_the_unusable_setting_but_not_its_secret() {
     for (before, line, named) in [
         ("", "security.protocol=", "must be PLAINTEXT"),
         ("", "security.protocol=SSL sasl.password=hunter2", "must be PLAINTEXT"),
@@ -44,7 +44,7 @@ async fn the_names_of_java_and_of_librdkafka_give_the_same_login() {
 }
 
 #[test]
-fn settings_of_other_programs_are_ignored_unless_they_protect_or_are_misspelt() {
+fn unknown_settings_are_ignored_unless_security_related_or_misspelt() {
     let takes =
         |name| Security::with_config([(name, "a:1")], ClientConfig::from_properties).is_ok();
     for name in [

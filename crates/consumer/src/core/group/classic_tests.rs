@@ -125,7 +125,7 @@ fn an_unreadable_assignment_is_reported() {
 }
 
 #[test]
-fn the_first_answer_hands_out_the_id() {
+fn the_first_join_response_assigns_the_member_id() {
     let mut member = member(&[Assignor::Range]);
     assert!(joining(&mut member, 0).member_id.is_empty());
     let response = JoinGroupResponse {
@@ -138,7 +138,7 @@ fn the_first_answer_hands_out_the_id() {
 }
 
 #[test]
-fn the_leader_looks_at_the_topics_and_shares_them_out() {
+fn the_leader_refreshes_metadata_and_assigns_the_partitions() {
     let mut member = member(&[Assignor::Range]);
     let mine = joining(&mut member, 0).protocols[0].metadata.clone();
     joined(&mut member, "me", &[("me", mine.clone()), ("you", mine)]);
@@ -152,7 +152,7 @@ fn the_leader_looks_at_the_topics_and_shares_them_out() {
 }
 
 #[test]
-fn a_leader_shares_anew_when_there_are_more_partitions() {
+fn a_leader_rejoins_when_partitions_are_added() {
     let mut member = member(&[Assignor::CooperativeSticky]);
     let mine = joining(&mut member, 0).protocols[0].metadata.clone();
     joined(&mut member, "me", &[("me", mine)]);
@@ -167,7 +167,7 @@ fn a_leader_shares_anew_when_there_are_more_partitions() {
 }
 
 #[test]
-fn a_static_leader_that_returns_still_looks_out_for_new_partitions() {
+fn a_returning_static_leader_still_watches_for_new_partitions() {
     let mut member = member(&[Assignor::CooperativeSticky]);
     let metadata = joining(&mut member, 0).protocols[0].metadata.clone();
     let me = Str::from_static("me");
@@ -192,7 +192,7 @@ fn a_static_leader_that_returns_still_looks_out_for_new_partitions() {
 }
 
 #[test]
-fn a_leader_looks_out_for_topics_that_are_not_there_yet() {
+fn a_leader_watches_for_topics_that_do_not_exist_yet() {
     let mut member = with(Assignor::Range, &[]);
     member.shared = Some([(Arc::from("t"), 0)].into());
     assert_eq!(member.missing(&cluster(0)), ["t"]);
@@ -235,7 +235,7 @@ fn a_cooperative_member_keeps_its_partitions_and_joins_once_more_after_it_lost_s
 }
 
 #[test]
-fn a_member_that_was_thrown_out_loses_everything() {
+fn a_removed_member_loses_all_partitions() {
     let mut member = with(Assignor::CooperativeSticky, &[0]);
     beaten_with(&mut member, ErrorCode::UnknownMemberId);
     let step = member.poll(3_000, &topics(), &cluster(4));
@@ -261,7 +261,7 @@ fn a_cooperative_member_that_has_missed_a_rebalance_loses_everything() {
 }
 
 #[test]
-fn a_static_member_is_expected_back() {
+fn a_static_member_sends_no_leave_group() {
     let mut member = with(Assignor::Range, &[0]);
     assert!(matches!(member.leave(), Some(GroupCall::Leave(_))));
     let mut fixed = with(Assignor::Range, &[0]);

@@ -87,7 +87,7 @@ fn with(partitions: &[i32]) -> ConsumerMember {
 }
 
 #[test]
-fn a_member_says_everything_once_and_then_what_changed() {
+fn the_first_heartbeat_is_full_and_later_ones_carry_only_changes() {
     let mut member = member();
     let joining = sent(&mut member, 0);
     assert_eq!((joining.member_epoch, joining.rebalance_timeout_ms), (0, 300_000));
@@ -107,7 +107,7 @@ fn a_member_says_everything_once_and_then_what_changed() {
 }
 
 #[test]
-fn partitions_are_had_until_the_consumer_has_let_go() {
+fn partitions_stay_owned_until_the_consumer_releases_them() {
     let mut member = with(&[0, 1]);
     sent(&mut member, 5_000);
     answer(&mut member, 5_000, 2, Some(&[0]));
@@ -135,7 +135,7 @@ fn a_fenced_member_loses_everything_and_joins_anew() {
 }
 
 #[test]
-fn after_a_failure_the_next_heartbeat_says_everything() {
+fn after_a_failure_the_next_heartbeat_is_full() {
     let mut member = with(&[0]);
     sent(&mut member, 5_000);
     refuse(&mut member, 5_000, ErrorCode::NotCoordinator);
@@ -146,7 +146,7 @@ fn after_a_failure_the_next_heartbeat_says_everything() {
 }
 
 #[test]
-fn topics_that_are_not_known_yet_are_asked_for() {
+fn an_unknown_topic_id_triggers_a_metadata_refresh() {
     let mut member = member();
     sent(&mut member, 0);
     answer(&mut member, 0, 1, Some(&[0]));
@@ -156,7 +156,7 @@ fn topics_that_are_not_known_yet_are_asked_for() {
 }
 
 #[test]
-fn another_subscription_is_told_at_once() {
+fn a_changed_subscription_is_sent_at_once() {
     let mut member = with(&[0]);
     let step = member.poll(1, &names(&["tt"]), &cluster());
     let Step::Send(GroupCall::ConsumerHeartbeat(request)) = step else { panic!("{step:?}") };
@@ -164,7 +164,7 @@ fn another_subscription_is_told_at_once() {
 }
 
 #[test]
-fn a_pattern_is_for_the_topics_that_there_are_and_for_no_internal_one() {
+fn a_pattern_matches_existing_topics_except_internal_ones() {
     let mut member = with(&[0]);
     let all = Topics::Pattern(crate::core::Pattern::new(".*").unwrap());
     let step = member.poll(1, &all, &Cluster::default());
@@ -179,7 +179,7 @@ fn a_pattern_is_for_the_topics_that_there_are_and_for_no_internal_one() {
 }
 
 #[test]
-fn a_group_that_cannot_be_had_by_this_protocol_is_joined_by_the_other() {
+fn group_id_not_found_on_join_falls_back_to_the_classic_protocol() {
     let mut member = member();
     sent(&mut member, 0);
     refuse(&mut member, 0, ErrorCode::GroupIdNotFound);
@@ -188,7 +188,7 @@ fn a_group_that_cannot_be_had_by_this_protocol_is_joined_by_the_other() {
 }
 
 #[test]
-fn a_broker_that_does_not_know_how_is_no_error() {
+fn a_broker_without_kip_848_is_reported_as_unsupported() {
     let mut member = member();
     sent(&mut member, 0);
     let api = ApiKey::ConsumerGroupHeartbeat;
@@ -200,7 +200,7 @@ fn a_broker_that_does_not_know_how_is_no_error() {
 }
 
 #[test]
-fn what_cannot_be_mended_is_told_once() {
+fn a_fatal_error_is_reported_once() {
     let mut member = member();
     sent(&mut member, 0);
     refuse(&mut member, 0, ErrorCode::GroupMaxSizeReached);
@@ -211,7 +211,7 @@ fn what_cannot_be_mended_is_told_once() {
 }
 
 #[test]
-fn a_static_member_leaves_for_a_while() {
+fn a_static_member_leaves_temporarily() {
     let farewell = |mut member: ConsumerMember| match member.leave() {
         Some(GroupCall::ConsumerHeartbeat(request)) => Some(request.member_epoch),
         _ => None,

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pattern_is_for_whole_names() {
+    fn a_pattern_matches_whole_names_only() {
         let pattern = Pattern::new("orders|bills-.*").unwrap();
         let matches = |name: &str| pattern.matches(name);
         assert!(matches("orders") && matches("bills-2026"));
@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_pattern_is_refused() {
+    fn an_invalid_pattern_is_rejected() {
         for text in ["(", "a)|(b", "[z-a]"] {
             let error = Pattern::new(text).unwrap_err();
             assert!(matches!(error, ConsumerError::Pattern { .. }), "{text}");

@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_survive_the_way_to_the_leader() {
+    fn subscriptions_round_trip() {
         for assignor in Assignor::ALL {
             let bytes = subscription(assignor, &claimed()).unwrap();
             assert_eq!(claim(assignor, bytes, None).unwrap(), claimed(), "{assignor:?}");
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn the_notes_of_javas_sticky_strategy_are_read() {
+    fn the_user_data_of_javas_sticky_assignor_is_read() {
         // Version 0 of the subscription has only topics and user data.
         let owned = Claim { rack: None, ..claimed() };
         let notes = previous(&by_topic(&owned.owned), 7);
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn bytes_of_others_are_read_or_refused_but_never_believed() {
+    fn truncated_subscriptions_and_assignments_do_not_panic() {
         let whole = subscription(Assignor::Sticky, &claimed()).unwrap();
         for end in 0..whole.len() {
             let _ = claim(Assignor::Sticky, whole.slice(..end), None);

@@ -223,7 +223,7 @@ fn only_acquired_records_are_delivered_and_missing_ones_are_gaps() {
 }
 
 #[test]
-fn a_damaged_or_cut_batch_is_released_and_the_others_are_delivered() {
+fn a_corrupt_or_partial_batch_is_released_and_the_others_are_delivered() {
     let mut bad = batch(1, 2);
     *bad.last_mut().unwrap() ^= 1;
     let mut rig = Rig::new(EXPLICIT, &[1]);
@@ -321,7 +321,7 @@ fn a_new_leader_gets_the_fetches_and_the_old_session_closes() {
 }
 
 #[test]
-fn closing_releases_the_rest_also_of_a_fetch_under_way() {
+fn closing_releases_unacknowledged_records_including_those_of_a_fetch_in_flight() {
     let (mut rig, records) = Rig::holding(Options::default(), 2);
     rig.ask(10);
     rig.consumer.acknowledge(&records[0], Acknowledgement::Accept);
@@ -392,7 +392,7 @@ fn an_idle_broker_gets_only_its_part_of_the_demand() {
 }
 
 #[test]
-fn a_refused_renewal_takes_no_acceptance_with_it() {
+fn a_rejected_renewal_does_not_fail_an_accept() {
     let (mut rig, records) = Rig::holding(WORKER, 2);
     rig.now_ms = LOCK_MS / 3;
     rig.consumer.acknowledge(&records[0], Acknowledgement::Accept);

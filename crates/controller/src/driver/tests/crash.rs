@@ -159,7 +159,7 @@ const FATES: [(&str, Chooser); 4] = [
 ];
 
 #[test]
-fn what_was_answered_survives_a_failure_at_any_operation() {
+fn acknowledged_commands_survive_a_failure_at_any_operation() {
     let states = expected();
     let whole = disk();
     assert_eq!(run(&whole), script().len());
@@ -196,7 +196,7 @@ fn what_was_answered_survives_a_failure_at_any_operation() {
 }
 
 #[test]
-fn a_failed_sync_ends_the_controller_also_if_it_was_for_a_snapshot() {
+fn a_failed_sync_stops_the_controller_even_if_it_was_for_a_snapshot() {
     let whole = disk();
     run(&whole);
     for number in 0..whole.syncs() {
@@ -210,7 +210,7 @@ fn a_failed_sync_ends_the_controller_also_if_it_was_for_a_snapshot() {
 }
 
 #[test]
-fn a_sync_that_finds_no_room_is_not_repeated() {
+fn a_sync_that_fails_on_a_full_disk_is_not_retried() {
     let error = |operation| DiskError::new(operation, Path::new("/data"), ErrorKind::StorageFull);
     assert!(StorageError::from(error("write")).is_full());
     assert!(!StorageError::from(error("sync")).is_full());

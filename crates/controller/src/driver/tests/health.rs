@@ -89,7 +89,7 @@ fn leaders_stay_if_all_disks_are_slow() {
 }
 
 #[test]
-fn a_disk_that_hangs_gives_way_to_slow_ones() {
+fn a_node_with_a_hanging_disk_hands_over_to_nodes_with_slow_disks() {
     let mut all = Watched::new();
     let sick = all.leader();
     all.run(12, |id, look| Some(if id == sick { 0 } else { look / 6 }));

@@ -131,7 +131,7 @@ fn operators_add_and_remove_voters() {
 }
 
 #[test]
-fn an_answer_from_before_the_end_of_the_first_start_confirms_no_member() {
+fn a_response_before_the_first_start_completes_confirms_no_member() {
     let cluster = &mut calm(3, 3);
     let leader = cluster.leader().unwrap();
     let late = 1 + leader % 3;
@@ -185,7 +185,7 @@ fn an_unfit_node_does_not_replace_a_dead_voter() {
 }
 
 #[test]
-fn a_grown_node_does_not_lead_alone_when_its_commit_index_lags() {
+fn the_first_voter_of_a_grown_quorum_does_not_lead_alone_when_its_commit_index_lags() {
     let mut restored = restored(&calm(1, 3), 1);
     assert_eq!(restored.snapshot.voters, [1]);
     restored.hard_state.commit = 0;
@@ -195,7 +195,7 @@ fn a_grown_node_does_not_lead_alone_when_its_commit_index_lags() {
 }
 
 #[test]
-fn a_voter_whose_log_was_cut_does_not_start() {
+fn a_voter_with_a_truncated_log_does_not_start() {
     let mut restored = restored(&calm(1, 3), 1);
     restored.entries.truncate(restored.entries.len() - 3);
     let error = Core::<()>::new(first_voter(), restored).unwrap_err();
@@ -203,7 +203,7 @@ fn a_voter_whose_log_was_cut_does_not_start() {
 }
 
 #[test]
-fn a_member_without_its_record_is_no_cluster_of_one() {
+fn a_member_without_its_voter_set_file_is_not_treated_as_a_single_node() {
     // These machines never write the file `voter-set`.
     let open = |nodes| {
         let disk = calm(1, nodes).machines[&1].disk.crash(|_| Fate::Kept);
@@ -219,7 +219,7 @@ fn a_member_without_its_record_is_no_cluster_of_one() {
 }
 
 #[test]
-fn a_survivor_goes_on_with_counters_ahead_and_without_the_old_quorum() {
+fn a_recovered_node_advances_its_counters_and_ignores_the_old_quorum() {
     let cluster = &mut calm(3, 3);
     let deleted = cluster.driver(1).image().topics().next().unwrap().id;
     cluster.command(&Command::DeleteTopics(DeleteTopics { topics: vec![TopicRef::Id(deleted)] }));
@@ -276,7 +276,7 @@ fn a_survivor_does_not_start_before_its_counters_have_jumped() {
 
 #[test]
 #[should_panic(expected = "lacks entries that this node has acknowledged")]
-fn a_voter_on_a_backup_of_its_folder_stops() {
+fn a_voter_restored_from_a_backup_stops() {
     let cluster = &mut calm(1, 3);
     let backup = cluster.machines[&3].disk.crash(|_| Fate::Kept);
     cluster.run_for(2_000);
@@ -301,14 +301,14 @@ fn voters_wait_for_a_silent_leader_as_long_as_their_settings_say() {
 
 #[test]
 #[should_panic(expected = "add controller to its process.roles")]
-fn the_only_voter_does_not_start_as_a_broker_alone() {
+fn the_only_voter_does_not_start_without_the_controller_role() {
     let cluster = &mut Cluster::new(1, 1, CALM);
     cluster.machines.get_mut(&1).unwrap().profile.vote = Vote::Never;
     cluster.run_for(1);
 }
 
 #[test]
-fn false_snapshots_are_refused_and_counted() {
+fn invalid_snapshots_are_rejected_and_counted() {
     use crate::messages::{RaftMessage, SnapshotChunk, SnapshotMark};
     let mut cluster = calm(3, 3);
     let from = cluster.leader().unwrap();

@@ -31,7 +31,7 @@ fn suffer(nodes: u64, seed: u64) -> (u64, u64, usize) {
 }
 
 #[test]
-fn three_voters_agree_whatever_happens() {
+fn three_voters_agree_despite_faults() {
     for seed in seeds(SEEDS) {
         println!("seed {seed}");
         suffer(3, seed);
@@ -39,7 +39,7 @@ fn three_voters_agree_whatever_happens() {
 }
 
 #[test]
-fn five_voters_agree_whatever_happens() {
+fn five_voters_agree_despite_faults() {
     for seed in seeds(SEEDS / 2) {
         println!("seed {seed}");
         suffer(5, seed);
@@ -47,12 +47,12 @@ fn five_voters_agree_whatever_happens() {
 }
 
 #[test]
-fn a_seed_does_the_same_twice() {
+fn the_same_seed_gives_the_same_run() {
     assert_eq!(suffer(3, 77), suffer(3, 77));
 }
 
 #[test]
-fn a_disk_that_stalls_for_two_seconds_deposes_nobody() {
+fn a_disk_that_stalls_for_two_seconds_causes_no_election() {
     let mut cluster = Cluster::new(3, 5, CALM);
     cluster.run_for(5_000);
     let leader = cluster.leader().unwrap();

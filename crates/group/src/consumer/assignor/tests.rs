@@ -80,7 +80,7 @@ fn check_complete(members: &[Member], sizes: &[i32]) {
 }
 
 #[test]
-fn uniform_gives_everybody_the_same_number() {
+fn uniform_balances_partition_counts() {
     let mut members = vec![member("a", [0, 1]), member("b", [0, 1]), member("c", [0, 1])];
     assign(Assignor::Uniform, &mut members, &[5, 3]);
     assert_eq!(sizes_of(&members), [3, 3, 2]);
@@ -88,7 +88,7 @@ fn uniform_gives_everybody_the_same_number() {
 }
 
 #[test]
-fn uniform_moves_to_a_newcomer_only_what_it_lacks() {
+fn uniform_moves_only_the_partitions_that_a_new_member_needs() {
     let mut members = vec![member("a", [0, 1]), member("b", [0, 1])];
     assign(Assignor::Uniform, &mut members, &[6, 6]);
     members.insert(0, member("0", [0, 1]));
@@ -106,7 +106,7 @@ fn uniform_leaves_the_larger_share_where_it_is() {
 }
 
 #[test]
-fn uniform_makes_good_with_one_topic_for_another() {
+fn uniform_balances_across_topics_when_subscriptions_differ() {
     let mut members = vec![member("a", [0]), member("b", [0, 1]), member("c", [1])];
     assign(Assignor::Uniform, &mut members, &[2, 10]);
     assert_eq!(sizes_of(&members), [2, 5, 5]);
@@ -114,7 +114,7 @@ fn uniform_makes_good_with_one_topic_for_another() {
 }
 
 #[test]
-fn range_cuts_topics_of_a_size_alike() {
+fn range_splits_topics_of_equal_size_the_same_way() {
     let mut members = vec![member("a", [0, 1]), member("b", [0, 1]), member("c", [1])];
     assign(Assignor::Range, &mut members[..2], &[5, 5]);
     assert_eq!((indexes(&members[0], 0), indexes(&members[0], 1)), (vec![0, 1, 2], vec![0, 1, 2]));
@@ -135,7 +135,7 @@ fn range_puts_static_members_first() {
 }
 
 #[test]
-fn nobody_and_nothing_are_no_trouble() {
+fn assignors_handle_empty_groups_and_empty_topics() {
     for assignor in Assignor::ALL {
         assert_eq!(assignor.assign(&[], &counts(&[3])), Vec::<Assignment>::new());
         let mut members = vec![member("a", []), member("b", [0, 7])];
@@ -160,7 +160,7 @@ fn any_members() -> impl Strategy<Value = Vec<Member>> {
 
 proptest! {
     #[test]
-    fn everything_is_assigned_once_through_changes(
+    fn every_partition_has_one_owner_after_members_and_topics_change(
         before in any_members(),
         after in any_members(),
         sizes in proptest::collection::vec(0..12, 5),
@@ -205,7 +205,7 @@ proptest! {
     }
 
     #[test]
-    fn uniform_leaves_no_gainful_move_where_subscriptions_differ(
+    fn uniform_leaves_no_move_that_would_improve_balance_with_mixed_subscriptions(
         mut members in any_members(),
         sizes in proptest::collection::vec(0..12, 5),
     ) {

@@ -16,7 +16,7 @@ fn content(disk: &MemoryDisk, path: &Path) -> Option<Vec<u8>> {
 }
 
 #[test]
-fn only_what_was_synced_is_sure_to_survive() {
+fn only_synced_changes_are_sure_to_survive_a_crash() {
     let (disk, folder) = disk_with_folder();
     let path = folder.join("f");
     let file = disk.open(&path, OpenMode::Create).unwrap();
@@ -44,7 +44,7 @@ fn an_operation_fails_by_its_ordinal() {
 }
 
 #[test]
-fn whether_power_was_lost_shows_once_an_operation_met_it() {
+fn lost_power_is_set_once_an_operation_fails_from_it() {
     let (disk, folder) = disk_with_folder();
     let next = disk.operations();
     disk.plan_failures(|plan| plan.all_from = Some(next + 1));
@@ -56,7 +56,7 @@ fn whether_power_was_lost_shows_once_an_operation_met_it() {
 }
 
 #[test]
-fn a_kill_leaves_what_was_written_as_unsynced_as_it_was() {
+fn a_kill_keeps_unsynced_writes_pending() {
     let (disk, folder) = disk_with_folder();
     let path = folder.join("f");
     let file = disk.open(&path, OpenMode::Create).unwrap();
@@ -75,7 +75,7 @@ fn a_kill_leaves_what_was_written_as_unsynced_as_it_was() {
 }
 
 #[test]
-fn what_a_killed_process_still_holds_reaches_nothing() {
+fn handles_of_a_killed_process_do_not_affect_the_new_disk() {
     let (disk, folder) = disk_with_folder();
     let (path, lock) = (folder.join("f"), folder.join(".lock"));
     let file = disk.open(&path, OpenMode::Create).unwrap();
@@ -99,7 +99,7 @@ fn what_a_killed_process_still_holds_reaches_nothing() {
 }
 
 #[test]
-fn submitted_tasks_are_taken_in_order_and_run_when_the_taker_likes() {
+fn submitted_tasks_are_taken_in_order_and_run_only_on_request() {
     let (disk, folder) = disk_with_folder();
     let path = folder.join("f");
     let file = disk.open(&path, OpenMode::Create).unwrap();
@@ -115,7 +115,7 @@ fn submitted_tasks_are_taken_in_order_and_run_when_the_taker_likes() {
 }
 
 #[test]
-fn a_full_disk_takes_what_fits() {
+fn a_write_to_a_full_disk_is_partial() {
     let (disk, folder) = disk_with_folder();
     disk.plan_failures(|plan| plan.capacity_bytes = Some(4));
     let file = disk.open(&folder.join("f"), OpenMode::Create).unwrap();
@@ -125,7 +125,7 @@ fn a_full_disk_takes_what_fits() {
 }
 
 #[test]
-fn of_a_torn_write_sectors_and_length_persist_apart() {
+fn a_torn_write_persists_its_length_and_sectors_independently() {
     let (disk, folder) = disk_with_folder();
     let path = folder.join("f");
     let file = disk.open(&path, OpenMode::Create).unwrap();
@@ -185,7 +185,7 @@ fn a_trace_gives_the_crashes_of_every_moment() {
 }
 
 #[test]
-fn a_folder_takes_its_files_along() {
+fn a_renamed_directory_keeps_its_files() {
     let (disk, folder) = disk_with_folder();
     let (old, new) = (folder.join("old"), folder.join("new"));
     disk.create_folder(&old).unwrap();
@@ -218,7 +218,7 @@ fn files_come_in_the_order_of_paths() {
 }
 
 #[test]
-fn a_flipped_bit_is_flipped_whatever_becomes_of_the_rest() {
+fn a_flipped_bit_survives_every_crash_outcome() {
     let (disk, folder) = disk_with_folder();
     let path = folder.join("f");
     let file = disk.open(&path, OpenMode::Create).unwrap();
@@ -275,7 +275,7 @@ fn a_misdirected_write_replaces_what_it_hits_and_leaves_a_hole() {
 }
 
 #[test]
-fn a_misdirected_write_hits_another_file_as_far_as_it_goes() {
+fn a_misdirected_write_hits_another_file_without_extending_it() {
     let (disk, [path, other]) = disk_with_two_files();
     let file = disk.open(&path, OpenMode::ReadWrite).unwrap();
     let misdirected = |to: &Path, sector| {
@@ -294,7 +294,7 @@ fn a_misdirected_write_hits_another_file_as_far_as_it_goes() {
 }
 
 #[test]
-fn a_disk_and_its_record_agree_on_what_is_pending() {
+fn a_disk_and_its_trace_agree_on_the_pending_effects() {
     let (disk, folder) = disk_with_folder();
     let folders = ["x", "y", "z"].map(|name| folder.join(name));
     folders.iter().for_each(|folder| disk.create_folder(folder).unwrap());
@@ -397,7 +397,7 @@ fn a_removed_file_takes_room_until_it_is_closed() {
 }
 
 #[test]
-fn a_rename_replaces_like_by_like() {
+fn a_rename_replaces_only_an_entry_of_the_same_kind() {
     let (disk, folder) = disk_with_folder();
     let [file, empty, holding] = ["f", "e", "h"].map(|name| folder.join(name));
     disk.open(&file, OpenMode::Create).unwrap();
@@ -412,7 +412,7 @@ fn a_rename_replaces_like_by_like() {
 }
 
 #[test]
-fn what_nobody_can_find_any_more_is_forgotten() {
+fn unreachable_files_are_garbage_collected() {
     let (disk, folder) = disk_with_folder();
     let kept = folder.join("kept");
     disk.open(&kept, OpenMode::Create).unwrap().write_at(&[b"kept"], 0).unwrap();
@@ -442,7 +442,7 @@ fn what_nobody_can_find_any_more_is_forgotten() {
 }
 
 #[test]
-fn a_disk_that_forgets_crashes_like_one_that_does_not() {
+fn garbage_collection_does_not_change_crash_outcomes() {
     let (disk, folder) = disk_with_folder();
     let (remembering, _) = disk_with_folder();
     remembering.record();

@@ -214,7 +214,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     #[test]
-    fn it_knows_what_a_plain_map_knows_until_it_is_full() {
+    fn the_key_map_agrees_with_a_plain_map_until_it_is_full() {
         for (slots, load_factor) in [(16, 0.9), (100, 0.5), (5000, 0.9), (20_000, 0.95)] {
             let mut map = KeyMap::new(slots * SLOT_BYTES, load_factor, [1, 2]);
             for round in 0..3u64 {
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn it_takes_one_key_however_small_it_is() {
+    fn even_the_smallest_map_holds_one_key() {
         let mut map = KeyMap::new(0, 0.0, [0, 0]);
         map.begin(&(0..1), &Arc::default());
         let key = map.hash(b"a");

@@ -399,7 +399,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_first_fetch_passes_over_replayed_transactions() {
+    fn only_the_first_fetch_scans_the_replayed_transactions() {
         let mut producers = Producers::default();
         let ended = |first, last| Ended { producer: 1, first, last, aborted: false };
         for n in 1..1000 {

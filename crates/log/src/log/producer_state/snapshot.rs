@@ -139,14 +139,14 @@ mod tests {
     }
 
     #[test]
-    fn producers_survive_their_bytes() {
+    fn a_producer_snapshot_round_trips() {
         let lines = parse(&to_bytes(&producers())).unwrap();
         let back: BTreeMap<_, _> = lines.iter().map(|line| (line.producer, line.entry())).collect();
         assert_eq!(back, producers());
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_seen() {
+    fn every_flipped_bit_and_every_truncation_is_detected() {
         let bytes = to_bytes(&producers());
         for bit in 0..bytes.len() * 8 {
             let mut damaged = bytes.clone();

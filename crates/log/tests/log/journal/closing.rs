@@ -3,7 +3,7 @@
 use super::*;
 
 #[test]
-fn no_sync_begins_beside_the_last_one() {
+fn no_sync_begins_during_the_closing_sync() {
     let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
     world.append_to_all();
     let under_way: Vec<_> = world.logs.iter_mut().map(|log| log.begin_sync().unwrap()).collect();
@@ -25,7 +25,7 @@ fn no_sync_begins_beside_the_last_one() {
 /// Only Linux can sync a whole file system and report errors.
 #[cfg(target_os = "linux")]
 #[test]
-fn a_clean_stop_syncs_all_that_the_journal_vouches_for_at_once() {
+fn a_clean_stop_syncs_all_journaled_files_at_once() {
     const LOGS: usize = 100;
     let place = tempfile::tempdir().unwrap();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());

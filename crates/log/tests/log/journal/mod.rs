@@ -95,7 +95,7 @@ fn the_syncs_of_a_commit_do_not_grow_with_the_logs() {
 }
 
 #[test]
-fn what_was_journaled_of_old_segments_stays_out_of_a_compacted_one() {
+fn journaled_appends_of_old_segments_are_not_replayed_into_a_compacted_one() {
     let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
     for _ in 0..3 {
         world.append_to_all();
@@ -118,7 +118,7 @@ fn what_was_journaled_of_old_segments_stays_out_of_a_compacted_one() {
 }
 
 #[test]
-fn a_log_that_is_dirty_alone_is_synced_in_its_own_file_unless_it_has_little() {
+fn a_single_dirty_log_syncs_its_own_file_unless_the_append_is_small() {
     let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
@@ -155,7 +155,7 @@ fn a_busy_log_is_synced_in_the_background_by_one_task_at_a_time() {
 }
 
 #[test]
-fn zeros_behind_the_frames_of_a_real_journal_are_no_damage() {
+fn zeros_after_the_frames_of_a_real_journal_are_not_damage() {
     let place = tempfile::tempdir().unwrap();
     let open = || {
         let disk = Arc::new(RealDisk::start(DiskOptions::default()).unwrap());
@@ -184,7 +184,7 @@ fn zeros_behind_the_frames_of_a_real_journal_are_no_damage() {
 }
 
 #[test]
-fn what_is_large_is_not_written_twice() {
+fn large_appends_are_not_journaled() {
     let mut world = World::new(3, FolderOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
@@ -198,7 +198,7 @@ fn what_is_large_is_not_written_twice() {
 }
 
 #[test]
-fn a_journal_goes_round_and_stays_within_its_bounds() {
+fn the_journal_wraps_around_and_stays_within_its_size() {
     let mut world = World::new(3, 16 * 1024);
     for _ in 0..200 {
         world.append_to_all();
@@ -227,7 +227,7 @@ fn after_a_kill_nothing_is_missing() {
 }
 
 #[test]
-fn a_power_cut_is_undone_from_the_journal_once() {
+fn the_journal_is_replayed_only_once_after_a_power_cut() {
     let mut world = World::new(5, FolderOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
@@ -239,7 +239,7 @@ fn a_power_cut_is_undone_from_the_journal_once() {
 }
 
 #[test]
-fn where_the_journal_finds_no_room_the_logs_own_files_are_synced() {
+fn the_logs_own_files_are_synced_if_the_journal_has_no_disk_space() {
     let mut world = World::new(4, FolderOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
@@ -268,7 +268,7 @@ fn a_deleted_partition_does_not_come_back() {
 }
 
 #[test]
-fn a_topic_created_anew_gets_nothing_of_the_old_one() {
+fn a_recreated_topic_gets_no_records_of_the_old_one() {
     let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.append_to_all();
@@ -288,7 +288,7 @@ fn a_topic_created_anew_gets_nothing_of_the_old_one() {
 }
 
 #[test]
-fn what_was_cut_off_does_not_come_back() {
+fn truncated_records_do_not_come_back() {
     let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
     for _ in 0..4 {
         world.append_to_all();
@@ -302,7 +302,7 @@ fn what_was_cut_off_does_not_come_back() {
 }
 
 #[test]
-fn a_commit_under_way_says_nothing_of_what_is_cut_off_meanwhile() {
+fn an_in_flight_commit_does_not_cover_records_truncated_meanwhile() {
     let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
@@ -365,7 +365,7 @@ fn a_recovery_begins_at_the_last_checkpoint() {
 }
 
 #[test]
-fn a_torn_tail_behind_what_is_known_is_cut_and_before_it_is_damage() {
+fn a_torn_tail_is_truncated_past_the_durable_end_and_is_damage_before_it() {
     let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
     world.append_to_all();
     world.commit();
@@ -410,7 +410,7 @@ fn a_replica_never_takes_damage_in_its_last_synced_batch_for_a_torn_end() {
 }
 
 #[test]
-fn few_files_are_kept_open_where_few_are_allowed() {
+fn open_files_stay_within_a_low_limit() {
     let temporary = tempfile::tempdir().unwrap();
     let options = DiskOptions { handles_max: 10, shared_handles_max: 1, ..DiskOptions::default() };
     let disk: Arc<dyn Disk> = Arc::new(RealDisk::start(options).unwrap());
@@ -436,7 +436,7 @@ fn few_files_are_kept_open_where_few_are_allowed() {
 /// A partial write on a full disk is truncated. The truncation must be durable before the log rolls, or a power loss
 /// may leave half a batch between the two segments.
 #[test]
-fn what_a_full_disk_has_cut_short_does_not_come_back() {
+fn a_partial_write_on_a_full_disk_does_not_come_back() {
     for is_killed in [false, true] {
         let mut world = World::new(2, FolderOptions::JOURNAL_BYTES);
         for _ in 0..2 {
@@ -467,7 +467,7 @@ fn what_a_full_disk_has_cut_short_does_not_come_back() {
 
 /// The files are synced and closed once they have been idle between two calls of `release_idle_files`.
 #[test]
-fn the_files_of_many_idle_logs_are_synced_once_in_their_own_places() {
+fn the_files_of_many_idle_logs_share_one_sync() {
     let mut world = World::new(300, 1 << 20);
     world.disk.allow_file_system_syncs();
     world.append_to_all();
@@ -521,7 +521,7 @@ fn a_power_cut_while_a_log_is_discarded_and_filled_again_leaves_the_old_or_the_n
 }
 
 #[test]
-fn a_full_disk_fails_no_log_that_is_cut_or_starts_anew() {
+fn a_truncation_on_a_full_disk_does_not_fail_the_log() {
     type Change = fn(&mut Log) -> Result<(), ChangeError>;
     let changes: [(Change, i64); 2] = [
         (|log| log.truncate_fully_and_start_at(Offset(140), T0), 140),
@@ -561,7 +561,7 @@ fn refuse_a_cut(world: &mut World) {
 }
 
 #[test]
-fn a_log_that_was_refused_a_cut_is_as_durable_as_before() {
+fn a_rejected_truncation_leaves_the_log_as_durable_as_before() {
     let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
     (0..3).for_each(|_| world.append(0, 100));
     world.commit();
@@ -573,7 +573,7 @@ fn a_log_that_was_refused_a_cut_is_as_durable_as_before() {
 }
 
 #[test]
-fn a_refused_cut_leaves_the_files_of_a_sync_under_way_to_the_next_one() {
+fn a_rejected_truncation_leaves_the_files_of_an_in_flight_sync_to_the_next_sync() {
     let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
     (0..3).for_each(|_| world.append(0, 100));
     world.logs[0].roll(T0).unwrap();
@@ -589,7 +589,7 @@ fn a_refused_cut_leaves_the_files_of_a_sync_under_way_to_the_next_one() {
 }
 
 #[test]
-fn a_topic_is_deleted_though_a_discarded_log_of_it_waits_for_its_removal() {
+fn a_topic_can_be_deleted_while_its_discarded_log_awaits_removal() {
     type Deletion = fn(&LogFolder);
     let by_deletion: Deletion = |folder| folder.delete_log(&of(0), of(0).topic_id).unwrap();
     let by_successor: Deletion = |folder| {
@@ -611,7 +611,7 @@ fn a_topic_is_deleted_though_a_discarded_log_of_it_waits_for_its_removal() {
 }
 
 #[test]
-fn a_start_removes_the_indexes_of_a_segment_that_retention_has_taken() {
+fn startup_removes_the_indexes_of_a_segment_that_retention_deleted() {
     let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
     for _ in 0..2 {
         world.append(0, 100);
@@ -631,7 +631,7 @@ fn a_start_removes_the_indexes_of_a_segment_that_retention_has_taken() {
 }
 
 #[test]
-fn a_check_learns_from_the_journal_how_far_the_segments_must_reach() {
+fn a_check_reads_the_durable_end_from_the_journal() {
     use headwater_log::check::{Surroundings, check_journal, check_partition};
     let known_end = |disk: &MemoryDisk| {
         let (journal, around) =
@@ -656,7 +656,7 @@ fn a_check_learns_from_the_journal_how_far_the_segments_must_reach() {
 }
 
 #[test]
-fn damage_before_the_last_commit_is_noticed_and_later_commits_count() {
+fn damage_before_the_last_commit_is_reported_and_later_commits_are_replayed() {
     const FILE: &str = ".headwater-journal-0";
     const HEADER_BYTES: u64 = 28;
     let mut world = World::new(4, FolderOptions::JOURNAL_BYTES);
@@ -679,7 +679,7 @@ fn damage_before_the_last_commit_is_noticed_and_later_commits_count() {
 }
 
 #[test]
-fn a_damaged_journal_writes_no_cut_records_over_newer_ones() {
+fn a_damaged_journal_does_not_replay_truncated_records_over_newer_ones() {
     let mut world = World::new(3, FolderOptions::JOURNAL_BYTES);
     for _ in 0..2 {
         world.append_to_all();
@@ -710,7 +710,7 @@ fn three_journaled_segments() -> (World, [u64; 3]) {
 }
 
 #[test]
-fn a_segment_that_a_damaged_journal_has_lost_passes_for_no_removed_one() {
+fn a_segment_lost_with_a_damaged_journal_is_not_mistaken_for_a_deleted_one() {
     let compacted = Arc::new(LogConfig { cleanup_compact: true, ..small() });
     let (world, ends) = three_journaled_segments();
     for (offset, end) in (0..2).zip(ends) {
@@ -777,7 +777,7 @@ fn a_file_that_is_replaced_while_the_journal_changes_its_half_is_synced() {
 }
 
 #[test]
-fn damage_in_records_that_a_recovery_has_synced_is_no_torn_end() {
+fn damage_in_records_that_recovery_synced_is_not_a_torn_tail() {
     let mut world = World::new(1, FolderOptions::JOURNAL_BYTES);
     world.append_to_all();
     let world = World::on(world.disk.kill(), 1, world.journal_bytes);

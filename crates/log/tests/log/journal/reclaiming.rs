@@ -56,7 +56,7 @@ fn a_file_stops_growing_if_the_background_syncs_do_not_run() {
 
 /// Otherwise the journal could not record a deletion, and the disk would stay full.
 #[test]
-fn a_file_that_cannot_grow_on_a_full_disk_gives_way_to_the_other_one() {
+fn the_journal_switches_files_if_the_current_one_cannot_grow_on_a_full_disk() {
     let mut world = World::new(LOGS as i32, FILE_BYTES);
     for append in 0..4_500 {
         if world.files_length(".headwater-journal") > 2 * FILE_BYTES {

@@ -218,7 +218,7 @@ fn replies() -> Vec<CommandReply> {
 }
 
 #[test]
-fn every_command_arrives_as_it_was() {
+fn every_command_round_trips() {
     for command in commands() {
         let bytes = command.encode();
         assert_eq!(Command::decode(&bytes).as_ref(), Ok(&command));
@@ -228,7 +228,7 @@ fn every_command_arrives_as_it_was() {
 }
 
 #[test]
-fn every_outcome_arrives_as_it_was() {
+fn every_outcome_round_trips() {
     let refused = Err(CommandError::new(ErrorCode::NotController, "elsewhere"));
     for outcome in replies().into_iter().map(Ok).chain([refused]) {
         let bytes = encode_outcome(&outcome);
@@ -238,7 +238,7 @@ fn every_outcome_arrives_as_it_was() {
 }
 
 #[test]
-fn what_this_version_does_not_know_is_refused() {
+fn unknown_kinds_and_codes_are_rejected() {
     assert_eq!(Command::decode(&[]), Err(WireError::Invalid("kind")));
     assert_eq!(decode_outcome(&[]), Err(WireError::Invalid("kind")));
     assert!(matches!(Command::decode(&[0xff]), Err(WireError::Malformed(_))));

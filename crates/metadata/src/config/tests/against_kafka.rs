@@ -32,7 +32,7 @@ fn row_of(resource: &str, spec: &ConfigSpec) -> String {
 }
 
 #[test]
-fn the_table_holds_what_kafka_has() {
+fn the_table_has_all_of_kafkas_configs() {
     let table = ConfigTable::get();
     let resources: [(&str, Vec<&ConfigSpec>); 4] = [
         ("topic", table.topics().collect()),

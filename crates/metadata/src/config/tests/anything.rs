@@ -61,7 +61,7 @@ proptest! {
     }
 
     #[test]
-    fn a_listener_is_read_as_it_is_shown(text in text()) {
+    fn a_listener_round_trips_through_its_display_form(text in text()) {
         let map = "PLAINTEXT:PLAINTEXT,A:PLAINTEXT";
         let build = |listeners: &str| {
             ServerConfig::builder()
@@ -80,7 +80,7 @@ proptest! {
     }
 
     #[test]
-    fn what_a_topic_may_have_is_in_force(place in any::<prop::sample::Index>(), value in value()) {
+    fn every_accepted_topic_config_takes_effect(place in any::<prop::sample::Index>(), value in value()) {
         let specs: Vec<_> = ConfigTable::get().topics().collect();
         let spec = place.get(&specs);
         let own = overrides(&[(spec.name, &value)]);

@@ -19,7 +19,7 @@ fn line(all: &[DescribedConfig], name: &str) -> String {
 }
 
 #[test]
-fn a_topic_shows_its_layers_under_the_brokers_name() {
+fn a_topic_config_lists_its_broker_synonyms_by_layer() {
     let broker = Broker::new(&[("log.retention.bytes", "7"), ("log.segment.bytes", "2000000")])
         .cluster(&[("min.insync.replicas", "1"), ("log.segment.bytes", "3000000")])
         .own(&[("log.segment.bytes", "4000000")]);
@@ -47,7 +47,7 @@ fn a_topic_shows_its_layers_under_the_brokers_name() {
 }
 
 #[test]
-fn a_topic_config_without_a_default_name_shows_no_synonyms() {
+fn a_topic_config_shows_no_synonyms_if_its_primary_broker_config_is_unset() {
     let broker = Broker::new(&[]);
     let all = describe_topic(broker.layers(), &Overrides::new());
     assert_eq!(line(&all, "retention.ms"), "604800000|5|");
@@ -127,7 +127,7 @@ fn a_broker_shows_everything_it_was_given() {
 }
 
 #[test]
-fn the_cluster_default_shows_only_what_is_dynamic() {
+fn the_cluster_default_shows_only_dynamic_configs() {
     let broker = Broker::new(&[("log.retention.ms", "1")])
         .cluster(&[("log.retention.ms", "2"), ("max.connections", "9")]);
     let all = describe_cluster_default(broker.layers());
@@ -137,7 +137,7 @@ fn the_cluster_default_shows_only_what_is_dynamic() {
 }
 
 #[test]
-fn a_group_shows_the_brokers_settings_behind_its_own() {
+fn a_group_lists_the_brokers_settings_after_its_own() {
     let broker = Broker::new(&[("group.share.heartbeat.interval.ms", "6000")]);
     let group = overrides(&[("consumer.session.timeout.ms", "50000")]);
     let all = describe_group(broker.layers(), &group);
@@ -167,7 +167,7 @@ fn a_group_shows_the_brokers_settings_behind_its_own() {
 }
 
 #[test]
-fn a_subscription_shows_its_own_and_the_defaults() {
+fn a_subscription_shows_its_overrides_and_the_defaults() {
     let all = describe_client_metrics(&overrides(&[("interval.ms", " 100")]));
     assert_eq!(all.len(), 3);
     assert_eq!(line(&all, "interval.ms"), "100|7|7:interval.ms=100");

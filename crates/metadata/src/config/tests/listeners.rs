@@ -94,7 +94,7 @@ fn advertised_listeners() {
 }
 
 #[test]
-fn a_controllers_listener_is_set_aside_with_a_warning() {
+fn an_unused_controller_listener_causes_a_warning() {
     let config = ServerConfig::builder()
         .set("listeners", "PLAINTEXT://:9092,CONTROLLER://:9093")
         .set("advertised.listeners", "PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093")

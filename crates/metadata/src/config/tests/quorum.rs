@@ -29,7 +29,7 @@ fn doubts(config: &ServerConfig) -> Vec<String> {
 }
 
 #[test]
-fn a_file_of_a_cluster_of_three_is_taken_as_it_is() {
+fn the_config_of_a_three_node_cluster_is_accepted_unchanged() {
     let config = member("").unwrap();
     let voters: Vec<(i32, String)> =
         config.voters.iter().map(|(id, address)| (id.0, address.to_string())).collect();
@@ -52,14 +52,14 @@ fn one_node_has_no_other_voters() {
 }
 
 #[test]
-fn an_address_of_ipv6_stands_in_brackets() {
+fn an_ipv6_address_is_written_in_brackets() {
     let config = member("controller.quorum.voters=2@[::1]:9093,3@[fe80::1%eth0]:9093").unwrap();
     assert_eq!(config.voters[&BrokerId(2)].host, "::1");
     assert_eq!(config.voters[&BrokerId(3)].to_string(), "[fe80::1%eth0]:9093");
 }
 
 #[test]
-fn voters_that_do_not_fit_are_refused() {
+fn invalid_voters_are_rejected() {
     for (voters, expected) in [
         ("1@h1:9093,3@h3:9093", "the node id 2 must be included in the set of voters"),
         ("1@h1:9093,3@h3:9093", "controller.quorum.voters=Set(1, 3)"),
@@ -83,7 +83,7 @@ fn voters_that_do_not_fit_are_refused() {
 }
 
 #[test]
-fn a_node_with_other_voters_needs_its_number() {
+fn a_node_with_other_voters_needs_a_node_id() {
     let lines = MEMBER.replace("node.id=2\n", "").replace("2@h2", "7@h2");
     let error = build(&lines).unwrap_err();
     assert!(error.contains("add the line node.id=N"), "{error}");
@@ -117,7 +117,7 @@ fn a_node_with_other_voters_listens_for_them() {
 }
 
 #[test]
-fn what_one_node_cannot_do_is_no_doubt_in_a_cluster() {
+fn warnings_depend_on_the_size_of_the_cluster() {
     let told = doubts(&member("default.replication.factor=4").unwrap());
     assert!(told[0].contains("3 nodes cannot hold 4 replicas"), "{told:?}");
     let told = doubts(&member("broker.session.timeout.ms=2000").unwrap());
@@ -128,7 +128,7 @@ fn what_one_node_cannot_do_is_no_doubt_in_a_cluster() {
 
 /// Three such nodes would begin three clusters.
 #[test]
-fn controllers_without_a_listener_for_them_are_a_doubt() {
+fn bootstrap_servers_without_a_controller_listener_cause_a_warning() {
     let servers = "controller.quorum.bootstrap.servers=h1:9093,h2:9093,h3:9093";
     let told = doubts(&build(servers).unwrap());
     let [doubt] = &told[..] else { panic!("{told:?}") };
@@ -145,7 +145,7 @@ fn controllers_without_a_listener_for_them_are_a_doubt() {
 
 /// A single node accepts these values, because it does not replicate.
 #[test]
-fn waits_of_followers_must_fit_in_a_cluster() {
+fn the_replica_fetch_wait_must_not_exceed_the_timeouts_in_a_cluster() {
     let error = member("replica.lag.time.max.ms=400").unwrap_err();
     assert!(error.contains("to prevent frequent changes in ISR"), "{error}");
     let error = member("replica.fetch.wait.max.ms=30001").unwrap_err();
@@ -196,7 +196,7 @@ fn a_node_with_one_role_has_the_listeners_of_that_role() {
 }
 
 #[test]
-fn a_quorum_at_the_ports_for_clients_is_named() {
+fn quorum_addresses_with_a_client_port_are_reported() {
     let voters = "controller.quorum.voters=1@h1:9092,2@h2:9092,3@h3:9092";
     let servers =
         "controller.quorum.voters=\ncontroller.quorum.bootstrap.servers=h1:9092,h2:9092,h3:9092";

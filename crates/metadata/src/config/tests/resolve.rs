@@ -56,7 +56,7 @@ fn defaults_are_kafkas() {
 }
 
 #[test]
-fn a_negative_wait_of_followers_counts_as_none() {
+fn a_negative_replica_fetch_wait_counts_as_zero() {
     let broker = Broker::new(&[("replica.fetch.wait.max.ms", "-1")]);
     assert_eq!(BrokerConfig::resolve(broker.layers()).replica_fetch_wait_max_ms, 0);
 }
@@ -91,7 +91,7 @@ fn finer_units_win_over_coarser() {
 }
 
 #[test]
-fn a_topic_takes_its_own_values() {
+fn a_topic_uses_its_overrides() {
     let broker = Broker::new(&[("durability", "replicated"), ("record.validation", "header")]);
     let topic = TopicConfig::resolve(broker.layers(), &Overrides::new());
     assert_eq!(topic.durability, Durability::Replicated);
@@ -118,7 +118,7 @@ fn a_topic_takes_its_own_values() {
 }
 
 #[test]
-fn a_broker_takes_what_was_set() {
+fn a_broker_uses_the_configured_values() {
     let broker = Broker::new(&[
         ("default.replication.factor", "3"),
         ("max.connections.per.ip.overrides", "127.0.0.1:5, host:7"),

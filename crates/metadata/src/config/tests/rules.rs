@@ -89,7 +89,7 @@ fn topic_values_are_judged_as_kafka_does() {
 }
 
 #[test]
-fn a_protection_that_is_not_built_is_refused_while_running() {
+fn a_dynamic_security_setting_that_needs_a_restart_is_rejected() {
     let rules = TableRules::default();
     let ask = |configs: &[(&str, &str)], existing: &[(&str, &str)]| {
         let broker = resource(ConfigResourceKind::Broker, "1");
@@ -109,7 +109,7 @@ fn a_protection_that_is_not_built_is_refused_while_running() {
 }
 
 #[test]
-fn segments_are_as_small_as_the_cluster_allows() {
+fn segment_bytes_must_not_be_below_the_configured_minimum() {
     let rules = TableRules::of(server(&[("log.segment.bytes.min", "5000")]));
     let ask = |bytes: &str| {
         let topic = resource(ConfigResourceKind::Topic, "t");
@@ -143,7 +143,7 @@ fn a_wrong_partition_spec_is_refused_unless_it_is_stored() {
 }
 
 #[test]
-fn what_a_topic_inherits_counts_against_what_it_sets() {
+fn topic_overrides_are_validated_against_inherited_values() {
     let rules = TableRules::of(server(&[("log.cleaner.max.compaction.lag.ms", "5000")]));
     let ask = |name: &str, value: &str| {
         let topic = resource(ConfigResourceKind::Topic, "t");
@@ -159,7 +159,7 @@ fn what_a_topic_inherits_counts_against_what_it_sets() {
 }
 
 #[test]
-fn topic_configs_are_judged_together() {
+fn topic_configs_are_validated_together() {
     const REFUSED: &[(&[(&str, &str)], &str)] = &[
         (&[("nope", "1")], "Unknown topic config name: nope"),
         (&[("retention.ms", "abc"), ("zzz", "1")], "Unknown topic config name: zzz"),
@@ -195,7 +195,7 @@ fn topic_configs_are_judged_together() {
 }
 
 #[test]
-fn broker_configs_are_judged_as_kafka_does() {
+fn broker_configs_are_validated_as_in_kafka() {
     const ALLOWED: &[(&str, &str, &str)] = &[
         ("1", "nope.x", "5"),
         ("", "nope.x", "5"),
@@ -297,7 +297,7 @@ fn broker_configs_are_judged_as_kafka_does() {
 }
 
 #[test]
-fn what_is_altered_is_judged_together_with_the_brokers_file() {
+fn dynamic_configs_are_validated_together_with_the_static_config() {
     let rules = TableRules::of(server(&[
         ("log.cleaner.dedupe.buffer.size", "2097152"),
         ("log.cleaner.max.compaction.lag.ms", "50"),
@@ -348,7 +348,7 @@ fn min_insync_replicas_is_one_number_for_the_cluster() {
 }
 
 #[test]
-fn group_configs_are_judged_as_kafka_does() {
+fn group_configs_are_validated_as_in_kafka() {
     let at_least = "must be greater than or equal to";
     let at_most = "must be less than or equal to";
     let refused: &[(&str, &str, String)] = &[
@@ -451,7 +451,7 @@ fn a_groups_configs_keep_to_the_bounds_of_its_brokers() {
 }
 
 #[test]
-fn client_metrics_are_judged_as_kafka_does() {
+fn client_metrics_configs_are_validated_as_in_kafka() {
     use ErrorCode::{InvalidConfig, InvalidRequest};
     let refused: &[(&str, &str, ErrorCode, &str)] = &[
         (
@@ -484,7 +484,7 @@ fn client_metrics_are_judged_as_kafka_does() {
 }
 
 #[test]
-fn lists_are_known_by_resource() {
+fn list_configs_are_recognised_per_resource_type() {
     let table = TableRules::default();
     let topic = resource(ConfigResourceKind::Topic, "t");
     assert!(table.is_list(&topic, "cleanup.policy"));

@@ -76,7 +76,7 @@ fn a_listeners_own_setting_wins_and_only_stores_and_limits_are_dynamic() {
 }
 
 #[test]
-fn providers_fill_in_values_or_refuse_the_start() {
+fn providers_resolve_references_or_fail_startup() {
     let with = |value| {
         format!("{PROVIDERS}num.partitions=${{file:/site:count}}\nssl.key.password={value}")
     };
@@ -100,7 +100,7 @@ fn providers_fill_in_values_or_refuse_the_start() {
 }
 
 #[test]
-fn a_closed_node_refuses_a_protection_that_it_cannot_honour() {
+fn a_secured_node_rejects_a_security_setting_that_it_cannot_honour() {
     for (line, expected) in [
         (
             "config.providers=k\nconfig.providers.k.class=io.strimzi.Secrets",
@@ -122,7 +122,7 @@ fn a_closed_node_refuses_a_protection_that_it_cannot_honour() {
 }
 
 #[test]
-fn an_open_node_starts_with_leftovers_of_a_closed_one() {
+fn an_unsecured_node_starts_with_leftover_security_settings() {
     let variables =
         "KAFKA_OPTS=-Djava.security.auth.login.config=/none\nKAFKA_SSL_KEY_CREDENTIALS=none";
     build("ssl.provider=other\nssl.key.password=${file:/a:b}", variables).unwrap();
@@ -132,7 +132,7 @@ fn an_open_node_starts_with_leftovers_of_a_closed_one() {
 }
 
 #[test]
-fn a_running_broker_takes_new_stores_and_no_other_protection() {
+fn a_running_broker_accepts_new_key_stores_but_no_other_security_setting() {
     let broker = ConfigResource { kind: ConfigResourceKind::Broker, name: "1".into() };
     let takes = |pair| {
         TableRules::default().validate(&broker, &overrides(&[pair]), &overrides(&[])).is_ok()
@@ -159,7 +159,7 @@ fn the_jaas_file_comes_from_the_options_of_java() {
 }
 
 #[test]
-fn apaches_variables_name_files_among_the_secrets() {
+fn apaches_variables_name_files_in_the_secrets_directory() {
     let variables =
         "KAFKA_LISTENERS=SSL://h:1\nKAFKA_SSL_KEYSTORE_FILENAME=a.jks\nKAFKA_SSL_KEY_CREDENTIALS";
     let server = build("", &format!("{variables}=word")).unwrap();

@@ -16,7 +16,7 @@ fn file(text: &str) -> ServerConfigBuilder {
 }
 
 #[test]
-fn nothing_given_is_a_working_broker() {
+fn an_empty_config_gives_a_working_broker() {
     let config = ServerConfig::builder().strict(true).build().unwrap();
     assert_eq!(config, ServerConfig::default());
     assert_eq!(config.listeners[0].to_string(), "PLAINTEXT://127.0.0.1:9092");
@@ -65,7 +65,7 @@ fn the_last_of_several_wins_within_a_source() {
 }
 
 #[test]
-fn toml_files_are_told_by_their_name() {
+fn toml_files_are_recognised_by_their_extension() {
     let text = "log.dirs = ['/a', '/b']\n[num]\npartitions = 4\n";
     for name in ["headwater.toml", "HEADWATER.TOML"] {
         let config = ServerConfig::builder().file(name, text).unwrap().build().unwrap();
@@ -75,7 +75,7 @@ fn toml_files_are_told_by_their_name() {
 }
 
 #[test]
-fn unknown_names_get_the_nearest_and_are_errors_under_strict() {
+fn unknown_names_get_a_suggestion_and_are_errors_in_strict_mode() {
     let text = "num.partition=4\nentirely.unheard.of=1\n";
     let config = file(text).build().unwrap();
     let expected = [
@@ -97,7 +97,7 @@ fn unknown_names_get_the_nearest_and_are_errors_under_strict() {
 }
 
 #[test]
-fn what_has_no_effect_is_said_but_passes_under_strict() {
+fn settings_without_effect_only_warn_even_in_strict_mode() {
     let text = "num.io.threads=8\nzookeeper.connect=z\nrsm.config.a=b\n\
                 listener.name.plaintext.of.a.plugin=x\ntelemetry.max.bytes=5\n";
     let config = file(text).strict(true).build().unwrap();
@@ -154,7 +154,7 @@ fn bad_values_say_where_and_why() {
 }
 
 #[test]
-fn a_protection_that_is_not_built_is_refused() {
+fn unsupported_policy_and_quota_classes_are_rejected() {
     for name in [
         "create.topic.policy.class.name",
         "alter.config.policy.class.name",
@@ -171,7 +171,7 @@ fn a_protection_that_is_not_built_is_refused() {
 }
 
 #[test]
-fn all_faults_are_found_at_once() {
+fn all_errors_are_reported_at_once() {
     let text = "node.id=x\ncontroller.quorum.voters=1@h:1\nlisteners=TLS://h:1\nnum.partitions=0\n\
                 metrics.listener=9404\nqueued.max.request.bytes=5\nnope=1\n";
     let faults = file(text).strict(true).build_or_faults().unwrap_err();
@@ -199,7 +199,7 @@ fn all_faults_are_found_at_once() {
 
 /// The expected results and error messages come from Apache Kafka 4.3.1.
 #[test]
-fn demands_beyond_one_value_are_those_of_kafka() {
+fn constraints_across_settings_match_kafkas() {
     for (text, expected) in [
         ("log.roll.jitter.ms=-1", "log.roll.jitter.ms must be greater than or equal to 0"),
         (
@@ -259,7 +259,7 @@ fn demands_beyond_one_value_are_those_of_kafka() {
 
 /// Apache Kafka rejects these. A single node does not use the settings, so they must not prevent its startup.
 #[test]
-fn demands_on_settings_without_effect_are_warnings() {
+fn violated_constraints_on_settings_without_effect_are_warnings() {
     for (text, expected) in [
         ("replica.fetch.wait.max.ms=30001", "should always be at least replica.fetch.wait.max.ms"),
         ("replica.lag.time.max.ms=400", "should always be less than or equal to"),
@@ -286,7 +286,7 @@ fn demands_on_settings_without_effect_are_warnings() {
 }
 
 #[test]
-fn former_settings_of_kafka_get_a_note() {
+fn removed_kafka_settings_cause_a_warning() {
     for (name, instead) in [
         ("port", "listeners=PLAINTEXT://HOST:PORT"),
         ("host.name", "listeners=PLAINTEXT://HOST:PORT"),
@@ -308,7 +308,7 @@ fn former_settings_of_kafka_get_a_note() {
 }
 
 #[test]
-fn what_will_hardly_do_what_was_meant_is_said() {
+fn suspicious_settings_cause_a_warning() {
     for (text, expected) in [
         ("log.dirs=D:/kafka/data", "looks like a path of Windows"),
         ("log.dirs=/a,C:\\kafka\\temp\\new", "looks like a path of Windows"),
@@ -377,7 +377,7 @@ fn an_advertised_address_alone_listens_on_every_interface() {
 }
 
 #[test]
-fn a_programs_advertised_address_goes_with_its_listeners() {
+fn a_preset_advertised_address_is_dropped_when_listeners_is_overridden() {
     let program = || {
         ServerConfig::builder()
             .preset("listeners", "PLAINTEXT://0.0.0.0:9092")
@@ -391,7 +391,7 @@ fn a_programs_advertised_address_goes_with_its_listeners() {
 }
 
 #[test]
-fn a_programs_log_folders_give_way_to_either_name() {
+fn preset_log_directories_are_overridden_by_log_dir_or_log_dirs() {
     let program = || ServerConfig::builder().preset("log.dirs", "/of-the-program");
     let folder = |builder: ServerConfigBuilder| builder.build().unwrap().log_dirs[0].clone();
     assert_eq!(folder(program()).to_str(), Some("/of-the-program"));
@@ -407,7 +407,7 @@ fn a_programs_log_folders_give_way_to_either_name() {
 }
 
 #[test]
-fn a_program_guards_only_its_own_metrics_port() {
+fn a_preset_for_remote_changes_applies_only_to_the_preset_metrics_port() {
     let program = || {
         ServerConfig::builder()
             .preset("metrics.listener", "0.0.0.0:9404")
@@ -420,7 +420,7 @@ fn a_program_guards_only_its_own_metrics_port() {
 }
 
 #[test]
-fn true_and_false_count_in_any_case() {
+fn booleans_are_case_insensitive() {
     let built = |text: &str| file(text).build().unwrap();
     for (word, expected) in [("True", true), ("TRUE", true), ("False", false), (" false ", false)] {
         let config =
@@ -446,7 +446,7 @@ fn an_advertised_address_does_not_replace_the_listeners_of_a_file() {
 }
 
 #[test]
-fn the_name_of_a_topics_config_leads_to_the_brokers() {
+fn a_topic_config_name_gets_the_broker_config_as_a_suggestion() {
     for (name, of_brokers) in
         [("retention.ms", "log.retention.ms"), ("max.message.bytes", "message.max.bytes")]
     {
@@ -459,7 +459,7 @@ fn the_name_of_a_topics_config_leads_to_the_brokers() {
 }
 
 #[test]
-fn the_file_that_comes_with_kafka_is_taken() {
+fn kafkas_default_server_properties_are_accepted() {
     let text = "\
 process.roles=broker,controller
 node.id=1
@@ -496,7 +496,7 @@ log.retention.check.interval.ms=300000
 }
 
 #[test]
-fn older_names_stand_in() {
+fn older_setting_names_are_accepted() {
     let chosen = file("broker.id=-1").build().unwrap();
     assert_eq!(chosen.node_id, BrokerId(1), "Kafka once took -1 as \"choose one\"");
     assert_eq!(chosen.given().get("broker.id"), None);
@@ -533,7 +533,7 @@ fn said_about(file: &str, variables: &[(&str, &str)]) -> String {
 }
 
 #[test]
-fn a_folder_that_is_written_for_a_shell_is_doubted() {
+fn a_directory_with_shell_syntax_causes_a_warning() {
     for name in ["log.dirs", "log.dir", "metadata.log.dir"] {
         for folder in ["\"/srv/kafka\"", "'/srv'", "~/kafka", "${DATA}", "/srv/$NODE"] {
             let said = said_about(&format!("{name}={folder}"), &[]);
@@ -544,7 +544,7 @@ fn a_folder_that_is_written_for_a_shell_is_doubted() {
 }
 
 #[test]
-fn a_variable_does_not_replace_a_secured_listener_in_silence() {
+fn a_variable_does_not_silently_replace_a_secured_listener() {
     let plain = [("HEADWATER_LISTENERS", "PLAINTEXT://h:1")];
     let mapped = "listeners=OUT://h:2\nlistener.security.protocol.map=OUT:SSL,PLAINTEXT:PLAINTEXT";
     for (file, variables) in [
@@ -564,7 +564,7 @@ fn a_variable_does_not_replace_a_secured_listener_in_silence() {
 }
 
 #[test]
-fn a_broker_names_its_settings_that_the_controller_decides_by() {
+fn a_broker_warns_about_settings_that_belong_on_the_controller() {
     let broker = "node.id=1\nlisteners=PLAINTEXT://b:9092\nprocess.roles=broker\n\
          controller.quorum.voters=2@h:9093\ncontroller.listener.names=C\n";
     for line in ["num.partitions=6", "unclean.leader.election.enable=true"] {

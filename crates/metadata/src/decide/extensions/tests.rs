@@ -103,7 +103,7 @@ fn an_acl_exists_once_and_each_filter_lists_it() {
 }
 
 #[test]
-fn users_change_one_by_one() {
+fn each_scram_change_succeeds_or_fails_on_its_own() {
     let image = &mut Image::default();
     let users = [
         ("a", 4096),
@@ -149,7 +149,7 @@ fn no_debug_and_no_dump_shows_a_key() {
 }
 
 #[test]
-fn a_token_lives_until_its_owner_or_its_time_ends_it() {
+fn a_token_is_valid_until_it_times_out_or_its_owner_expires_it() {
     let image = &mut Image::default();
     let create = Extension::CreateToken {
         owner: "User:o".into(),
@@ -215,7 +215,7 @@ fn the_most_specific_quota_applies() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_decided_or_refused(kind in 1..10u8, body in proptest::collection::vec(0..40u8, 0..8)) {
+    fn arbitrary_bytes_are_decided_or_rejected(kind in 1..10u8, body in proptest::collection::vec(0..40u8, 0..8)) {
         let bytes = [&[kind << 3 | 2, body.len() as u8], &body[..]].concat();
         let mut world = World::default();
         let _ = world.run(envelope::command(&bytes));

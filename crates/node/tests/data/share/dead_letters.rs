@@ -44,7 +44,7 @@ fn problem(broker: &Broker) -> String {
 }
 
 #[test]
-fn rejected_and_exhausted_records_get_a_letter() {
+fn rejected_and_exhausted_records_get_a_dead_letter() {
     let mut broker = started();
     create(&mut broker, "dlq.t", 1, &[CONSENT]);
     configure(&mut broker, "share.delivery.count.limit", "2");
@@ -68,7 +68,7 @@ fn rejected_and_exhausted_records_get_a_letter() {
 }
 
 #[test]
-fn records_are_kept_until_the_topic_takes_their_letters() {
+fn records_are_kept_until_the_topic_accepts_their_dead_letters() {
     let mut broker = started();
     let mut a = holding(&mut broker, &["0"]);
     assert_eq!(a.acknowledge(&mut broker, &[(0, 0, REJECT)]), OK);
@@ -92,7 +92,7 @@ fn records_are_kept_until_the_topic_takes_their_letters() {
 }
 
 #[test]
-fn a_topic_without_the_current_prefix_is_refused() {
+fn a_topic_without_the_current_prefix_is_rejected() {
     let (mut broker, name) = (started(), "errors.deadletterqueue.topic.name");
     assert_eq!(set_config(&mut broker, GROUP_CONFIGS, name, "failed.t"), ErrorCode::InvalidConfig);
     configure(&mut broker, name, "");
@@ -111,7 +111,7 @@ fn the_broker_creates_the_topic_if_it_may() {
 }
 
 #[test]
-fn letters_fit_the_topic_and_leave_out_records_that_do_not() {
+fn dead_letters_omit_records_that_are_deleted_or_too_large_for_the_topic() {
     let mut broker = started();
     create(&mut broker, "dlq.t", 1, &[CONSENT, ("max.message.bytes", "1000")]);
     configure(&mut broker, "errors.deadletterqueue.copy.record.enable", "true");

@@ -23,7 +23,7 @@ fn members_share_a_partition_and_get_released_records_again() {
 }
 
 #[test]
-fn only_the_strict_mode_cuts_a_batch() {
+fn only_the_strict_mode_acquires_part_of_a_batch() {
     let mut broker = started();
     let mut a = Member::new(&mut broker, "a");
     (0..3).for_each(|_| append(&mut broker, &["x"; 10]));
@@ -37,7 +37,7 @@ fn only_the_strict_mode_cuts_a_batch() {
 }
 
 #[test]
-fn max_bytes_of_one_gives_a_batch_and_of_zero_nothing() {
+fn max_bytes_of_one_returns_one_batch_and_zero_returns_nothing() {
     let mut broker = started();
     let mut a = Member::new(&mut broker, "a");
     (0..2).for_each(|_| append(&mut broker, &["x", "y"]));
@@ -46,7 +46,7 @@ fn max_bytes_of_one_gives_a_batch_and_of_zero_nothing() {
 }
 
 #[test]
-fn batches_are_cut_out_of_a_file() {
+fn only_the_acquired_batches_of_a_file_are_sent() {
     let mut broker = started();
     let large = "x".repeat(5_000);
     (0..40).for_each(|index| {
@@ -147,7 +147,7 @@ fn a_fetch_whose_session_was_replaced_acquires_nothing() {
 }
 
 #[test]
-fn a_larger_window_wakes_a_waiting_fetch() {
+fn raising_the_record_lock_limit_wakes_a_waiting_fetch() {
     let mut broker = started();
     configure(&mut broker, "share.partition.max.record.locks", "100");
     let (mut a, mut b) = (Member::new(&mut broker, "a"), Member::new(&mut broker, "b"));

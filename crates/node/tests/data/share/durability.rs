@@ -5,7 +5,7 @@ use crate::create_on;
 use headwater_types::{BrokerId, Uuid};
 
 #[test]
-fn only_the_answer_to_an_acknowledgement_waits_for_the_sync() {
+fn only_the_response_to_an_acknowledgement_waits_for_the_sync() {
     let mut broker = started();
     let (mut a, mut b) = (Member::new(&mut broker, "a"), Member::new(&mut broker, "b"));
     append(&mut broker, &["0", "1"]);
@@ -66,7 +66,7 @@ fn a_leader_with_followers_delivers_only_after_a_write() {
 }
 
 #[test]
-fn a_restart_brings_back_all_but_the_accepted_records() {
+fn a_restart_redelivers_all_but_the_accepted_records() {
     let mut broker = started();
     let mut a = Member::new(&mut broker, "a");
     append(&mut broker, &["0", "1", "2"]);
@@ -80,7 +80,7 @@ fn a_restart_brings_back_all_but_the_accepted_records() {
 }
 
 #[test]
-fn a_new_member_finds_a_reset() {
+fn a_new_member_sees_an_offset_reset() {
     let mut broker = started();
     let (mut a, mut b) = (Member::new(&mut broker, "a"), Member::new(&mut broker, "b"));
     append(&mut broker, &["0", "1"]);

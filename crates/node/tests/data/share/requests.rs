@@ -82,7 +82,7 @@ fn a_fetch_that_renews_gets_no_records() {
 }
 
 #[test]
-fn a_session_beyond_the_limit_is_refused_after_its_wait() {
+fn a_session_beyond_the_limit_is_rejected_after_its_max_wait() {
     let settings = vec![("group.share.max.share.sessions", "1"), ("group.share.max.size", "1")];
     let mut broker = started_with(Options { settings, ..Options::default() });
     let (mut a, mut b) = (Member::new(&mut broker, "a"), Member::new(&mut broker, "b"));

@@ -25,7 +25,7 @@ fn a_fetch_waits_for_the_download_and_reads_both_tiers() {
 }
 
 #[test]
-fn an_outage_of_the_store_passes_no_record() {
+fn an_outage_of_the_store_skips_no_record() {
     let (mut broker, fake, mut a) = tiered();
     fake.set(&mut broker, Mode::Failed);
     let response = a.ask(&mut broker, |_| {});

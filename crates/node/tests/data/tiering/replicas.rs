@@ -31,7 +31,7 @@ fn with_idle_producer() -> (Broker, Arc<Fake>) {
 }
 
 #[test]
-fn a_follower_learns_the_local_start_and_gets_no_consumer_of_uploaded_records() {
+fn a_follower_learns_the_local_start_and_the_leader_serves_uploaded_records_itself() {
     let (mut broker, fake) = replicated([ME.0, LEADER.0]);
     send_record(&mut broker, "a");
     fetched(&mut broker, 2, all(1));
@@ -80,7 +80,7 @@ fn a_new_replica_starts_at_a_snapshot() {
 }
 
 #[test]
-fn a_follower_deletes_only_behind_its_leader_and_sends_older_reads_there() {
+fn a_follower_deletes_only_up_to_its_leaders_start_and_redirects_older_reads() {
     let (mut broker, _) = replicated([LEADER.0, ME.0]);
     for offset in 0..2 {
         let data = records(placed(&broker, "a", offset, 0), offset + 1);

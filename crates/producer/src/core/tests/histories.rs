@@ -49,7 +49,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 500, ..Default::default() })]
 
     #[test]
-    fn nothing_is_lost_repeated_or_overtaken(
+    fn no_record_is_lost_duplicated_or_reordered(
         steps in proptest::collection::vec(step(), 1..150),
         linger in 0..20_u64,
         batch_bytes in 100..1_000_usize,

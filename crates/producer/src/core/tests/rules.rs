@@ -55,7 +55,7 @@ fn a_record_larger_than_a_batch_has_one_of_its_own() {
 }
 
 #[test]
-fn five_requests_are_under_way_and_no_more() {
+fn at_most_five_requests_are_in_flight() {
     let mut world = World::new(lingering(0), 1);
     world.push(0, 0).unwrap();
     world.push(0, 1).unwrap();
@@ -117,7 +117,7 @@ fn nothing_overtakes_a_batch_that_is_sent_again() {
 }
 
 #[test]
-fn a_refused_batch_makes_no_gap_for_those_behind_it() {
+fn a_rejected_batch_does_not_block_later_batches() {
     let mut world = World::new(lingering(0), 1);
     world.push(0, 0).unwrap();
     world.heal();
@@ -134,7 +134,7 @@ fn a_refused_batch_makes_no_gap_for_those_behind_it() {
 }
 
 #[test]
-fn a_topic_that_was_idle_is_not_taken_for_its_own_repeat() {
+fn a_batch_after_a_long_idle_time_is_not_mistaken_for_a_duplicate() {
     let idle = Duration::from_secs(60);
     let config = ProducerConfig { metadata_max_idle: idle, metadata_max_age: idle, ..lingering(0) };
     let mut world = World::new(config, 1);
@@ -156,7 +156,7 @@ fn a_topic_that_was_idle_is_not_taken_for_its_own_repeat() {
 }
 
 #[test]
-fn a_producer_that_the_broker_forgot_begins_anew() {
+fn a_producer_that_the_broker_forgot_resets_its_sequence() {
     for error in [ErrorCode::UnknownProducerId, ErrorCode::InvalidProducerEpoch] {
         let mut world = World::new(lingering(0), 1);
         world.push(0, 0).unwrap();
@@ -200,7 +200,7 @@ fn a_leader_that_moved_is_found_again() {
 }
 
 #[test]
-fn memory_is_bounded_and_comes_back() {
+fn buffer_memory_is_bounded_and_freed_on_acknowledgement() {
     let config = ProducerConfig { buffer_bytes: 3_000, request_bytes_max: 3_000, ..lingering(50) };
     let mut world = World::new(config, 1);
     let mut taken = 0;
@@ -217,7 +217,7 @@ fn memory_is_bounded_and_comes_back() {
 }
 
 #[test]
-fn what_can_never_be_sent_is_said_at_once() {
+fn a_record_that_can_never_be_sent_fails_at_once() {
     let mut world = world(2);
     let opening = || Opening { token: 9, now_ms: 0 };
     // Apache Kafka's producer takes 1,048,489 bytes without a key by default, and not one more.
@@ -240,7 +240,7 @@ fn unknown_partition(partition: i32, partitions: usize) -> ProduceError {
 }
 
 #[test]
-fn a_partition_may_have_been_added_a_moment_ago() {
+fn an_unknown_partition_triggers_a_refresh_before_it_fails() {
     let mut world = world(1);
     world.brokers.leaders.push(2);
     world.brokers.logs.push(Default::default());
@@ -253,7 +253,7 @@ fn a_partition_may_have_been_added_a_moment_ago() {
 }
 
 #[test]
-fn a_topic_that_lost_partitions_gets_its_records_into_the_others() {
+fn records_go_to_the_remaining_partitions_when_a_topic_shrinks() {
     let mut world = World::new(lingering(0), 3);
     world.push(2, 0).unwrap();
     world.heal();
@@ -271,7 +271,7 @@ fn a_topic_that_lost_partitions_gets_its_records_into_the_others() {
 }
 
 #[test]
-fn a_deleted_topic_takes_no_memory_from_the_others() {
+fn records_for_a_deleted_topic_are_not_buffered() {
     let mut world = World::new(lingering(0), 1);
     world.push(0, 0).unwrap();
     world.heal();
@@ -287,7 +287,7 @@ fn a_deleted_topic_takes_no_memory_from_the_others() {
 }
 
 #[test]
-fn a_broker_that_is_away_uses_up_no_retries() {
+fn an_unreachable_broker_uses_up_no_retries() {
     let mut world = World::new(ProducerConfig { retries: 1, ..lingering(0) }, 1);
     let name = world.push(0, 0).unwrap();
     for _ in 0..10 {
@@ -300,7 +300,7 @@ fn a_broker_that_is_away_uses_up_no_retries() {
 }
 
 #[test]
-fn nothing_new_pushes_a_repeat_out_of_the_brokers_memory() {
+fn new_batches_wait_while_a_retry_is_in_flight() {
     let mut world = World::new(lingering(0), 1);
     world.push(0, 0).unwrap();
     world.heal();
@@ -318,7 +318,7 @@ fn nothing_new_pushes_a_repeat_out_of_the_brokers_memory() {
 }
 
 #[test]
-fn what_needs_no_answer_is_never_sent_again() {
+fn a_batch_sent_with_acks_0_is_never_retried() {
     let config = ProducerConfig { acks: Acks::None, idempotence: false, ..lingering(0) };
     let mut world = World::new(config, 1);
     let name = world.push(0, 0).unwrap();
@@ -331,7 +331,7 @@ fn what_needs_no_answer_is_never_sent_again() {
 }
 
 #[test]
-fn a_record_is_given_up_after_the_delivery_timeout() {
+fn a_record_fails_after_the_delivery_timeout() {
     let mut world = World::new(lingering(0), 1);
     let under_way = world.push(0, 0).unwrap();
     world.wait(60_000);
@@ -348,7 +348,7 @@ fn a_record_is_given_up_after_the_delivery_timeout() {
 }
 
 #[test]
-fn the_last_failure_is_told_with_the_timeout() {
+fn a_timeout_error_includes_the_last_failure() {
     let mut world = World::new(lingering(0), 1);
     let name = world.push(0, 0).unwrap();
     world.cut(1);
@@ -359,7 +359,7 @@ fn the_last_failure_is_told_with_the_timeout() {
 }
 
 #[test]
-fn without_retries_the_first_failure_counts() {
+fn without_retries_the_first_failure_is_final() {
     let config = ProducerConfig { retries: 0, idempotence: false, ..lingering(0) };
     let mut world = World::new(config, 1);
     let name = world.push(0, 0).unwrap();
@@ -368,7 +368,7 @@ fn without_retries_the_first_failure_counts() {
 }
 
 #[test]
-fn closing_tells_everybody_what_is_left() {
+fn abandoning_the_producer_fails_all_pending_records() {
     let mut world = World::new(lingering(5), 2);
     let under_way = world.push(0, 0).unwrap();
     world.wait(5);
@@ -386,7 +386,7 @@ fn closing_tells_everybody_what_is_left() {
 }
 
 #[test]
-fn keys_decide_the_partition_and_others_stick_to_one() {
+fn keys_decide_the_partition_and_keyless_records_stick_to_one() {
     let mut world = World::new(lingering(1_000), 3);
     let mut push = |key: Option<&str>| {
         let record = Record { key: key.map(str::as_bytes), ..Record::to(TOPIC).value("1") };
@@ -402,7 +402,7 @@ fn keys_decide_the_partition_and_others_stick_to_one() {
 }
 
 #[test]
-fn a_topic_that_nothing_is_sent_to_is_forgotten() {
+fn an_idle_topic_is_forgotten() {
     let mut world = World::new(lingering(0), 1);
     world.push(0, 0).unwrap();
     world.heal();
@@ -413,7 +413,7 @@ fn a_topic_that_nothing_is_sent_to_is_forgotten() {
 }
 
 #[test]
-fn a_partition_that_its_broker_keeps_waiting_gets_no_records_while_another_is_better_off() {
+fn a_lagging_partition_gets_no_keyless_records_while_another_is_available() {
     let availability_timeout = Duration::from_millis(100);
     for (silent_ms, lags) in [(99, false), (100, true)] {
         let config = ProducerConfig { availability_timeout, batch_bytes: 300, ..lingering(0) };

@@ -177,7 +177,7 @@ mod tests {
 
         /// The large values span several decompressed pieces with every codec.
         #[test]
-        fn the_scan_shows_what_a_reader_of_whole_records_finds(
+        fn the_scan_finds_the_same_schema_ids_as_a_full_read(
             records in vec(
                 (
                     0..1000i64,

@@ -113,7 +113,7 @@ fn judge(peer: &Party, trusted: &Party, expected: Result<(), &str>) {
 }
 
 #[test]
-fn each_shape_of_leaf_needs_a_sound_chain() {
+fn each_kind_of_leaf_needs_a_valid_chain() {
     const REFUSED: Result<(), &str> = Err("InvalidCertificate");
     for shape in [Version1, Authority, Named(HOST)] {
         let (ca, old_ca) = (root(), party("old", None, &[Version1]));
@@ -156,7 +156,7 @@ fn a_leaf_cannot_act_as_an_issuer() {
 }
 
 #[test]
-fn a_certificate_in_the_trust_store_counts_until_it_expires() {
+fn a_certificate_in_the_trust_store_is_accepted_until_it_expires() {
     let (valid, expired) =
         (party(HOST, None, &[Authority]), party(HOST, None, &[Authority, Expired]));
     judge(&valid, &valid, Ok(()));
@@ -192,7 +192,7 @@ fn the_common_name_names_the_host_only_without_dns_names() {
 }
 
 #[test]
-fn the_authorities_of_the_system_get_no_fallback() {
+fn legacy_certificates_are_rejected_under_system_cas() {
     let ca = root();
     let system_roots = &|| vec![CertificateDer::from_pem_slice(ca.own.as_bytes()).unwrap()];
     let client =

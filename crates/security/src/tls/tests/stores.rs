@@ -189,7 +189,7 @@ fn unusable_stores_and_settings_get_a_reason() {
 
 proptest! {
     #[test]
-    fn noise_behind_the_beginning_of_a_store_is_refused(
+    fn random_bytes_after_a_store_header_are_rejected(
         beginning in prop::sample::select(vec![&b"\xfe\xed\xfe\xed\0\0\0\x02\xff\0\0\0\0\0\0\x01"[..], b"\x30\x82", b"-----BEGIN "]),
         noise in prop::collection::vec(prop_oneof![Just(0), any::<u8>()], 0..99),
         setting in "ssl\\.(key|trust)store\\.location",

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn aborted_doubled_and_torn_transfers_are_reported() {
+    fn aborted_duplicated_and_partial_transfers_are_reported() {
         let mut books = Books::default();
         let number = books.begin("a", [0, 1].into());
         assert!(books.read(number, 0).is_err());

@@ -177,7 +177,7 @@ fn named(request: &FetchRequest) -> Vec<i32> {
 }
 
 #[test]
-fn a_consumer_fetches_by_the_id_of_the_source_and_served_partitions_go_last() {
+fn a_fetch_uses_the_source_topic_id_and_puts_served_partitions_last() {
     let mut world = World::new(2);
     let request = world.fetch(vec![data(0, 5, 15), data(1, 0, 15)]);
     assert_eq!((request.replica_id, request.isolation_level, request.max_wait_ms), (-1, 0, 500));
@@ -190,7 +190,7 @@ fn a_consumer_fetches_by_the_id_of_the_source_and_served_partitions_go_last() {
 }
 
 #[test]
-fn a_late_answer_for_a_paused_partition_is_dropped() {
+fn a_late_response_for_a_paused_partition_is_dropped() {
     let mut world = World::new(1);
     let Next::Send(_, asked) = world.poll() else { panic!("nothing is asked") };
     world.fetcher.set_wanted(Vec::new(), 0);
@@ -265,7 +265,7 @@ fn an_old_source_is_asked_for_the_end_of_our_epoch_under_each_leader() {
 }
 
 #[test]
-fn an_epoch_that_an_old_source_keeps_refusing_is_left_out() {
+fn an_epoch_that_an_old_source_keeps_rejecting_is_omitted() {
     let mut world = World::new(1);
     world.version = 10;
     for _ in 0..3 {
@@ -283,7 +283,7 @@ fn an_epoch_that_an_old_source_keeps_refusing_is_left_out() {
 }
 
 #[test]
-fn an_old_source_that_hides_its_epochs_names_the_missing_right() {
+fn a_denied_epoch_request_to_an_old_source_reports_the_missing_permission() {
     let mut world = World::new(1);
     world.version = 10;
     let error_code = ErrorCode::ClusterAuthorizationFailed.code();
@@ -297,7 +297,7 @@ fn an_old_source_that_hides_its_epochs_names_the_missing_right() {
 }
 
 #[test]
-fn a_lagging_high_watermark_at_the_source_gives_a_pause() {
+fn a_lagging_high_watermark_at_the_source_causes_a_backoff() {
     let mut world = World::new(1);
     world.fetch(vec![data(0, 0, 8)]);
     assert!(matches!(world.poll(), Next::Wait(50)));
@@ -305,7 +305,7 @@ fn a_lagging_high_watermark_at_the_source_gives_a_pause() {
 }
 
 #[test]
-fn a_later_start_goes_to_the_log_and_a_truncation_needs_three_tries() {
+fn a_higher_source_start_advances_the_log_and_a_truncation_needs_three_responses() {
     let mut world = World::new(1);
     world.out_of_range(40, 50);
     assert_eq!(world.end(), 40);
@@ -322,7 +322,7 @@ fn a_later_start_goes_to_the_log_and_a_truncation_needs_three_tries() {
 }
 
 #[test]
-fn a_trailing_gap_needs_three_empty_answers_to_requests_of_its_own() {
+fn a_trailing_gap_needs_three_empty_responses_to_dedicated_fetches() {
     let mut world = World::new(2);
     world.logs.positions[0].is_compacted = true;
     world.fetch(vec![data(0, 0, 20), data(1, 0, 10)]);

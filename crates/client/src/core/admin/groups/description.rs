@@ -158,7 +158,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_known_in_any_case_and_others_kept() {
+    fn names_are_parsed_ignoring_case_and_unknown_names_are_kept() {
         assert_eq!(GroupType::from_name("Consumer"), GroupType::Consumer);
         assert_eq!(GroupType::from_name("tides").name(), "tides");
         assert_eq!(GroupState::from_name("preparingrebalance"), GroupState::PreparingRebalance);

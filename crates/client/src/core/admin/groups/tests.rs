@@ -104,7 +104,7 @@ fn described(group: DescribedGroup) -> Result<GroupDescription, Refusal> {
 }
 
 #[test]
-fn the_assignment_of_a_classic_consumer_is_read_and_nonsense_is_nothing() {
+fn a_classic_consumers_assignment_is_decoded_and_a_malformed_one_is_empty() {
     let topic = AssignedTopicPartition { topic: Str::from_static("t"), partitions: vec![2, 0] };
     let assignment =
         ConsumerProtocolAssignment { assigned_partitions: vec![topic], ..Default::default() };
@@ -127,7 +127,7 @@ fn a_dead_classic_group_does_not_exist() {
 }
 
 #[test]
-fn offsets_are_read_from_old_answers_and_new_ones() {
+fn offsets_are_read_from_old_and_new_response_versions() {
     let call = ListGroupOffsets { groups: groups(), require_stable: false };
     let old = |partitions| OffsetFetchResponse {
         topics: vec![OffsetFetchResponseTopic {
@@ -177,7 +177,7 @@ fn offsets_are_read_from_old_answers_and_new_ones() {
 }
 
 #[test]
-fn what_is_wrong_with_a_group_is_wrong_with_each_of_its_partitions() {
+fn a_group_error_applies_to_each_of_its_partitions() {
     let call = DeleteGroupOffsets { group: "g".to_owned(), partitions: vec![key(0), key(1)] };
     let code = ErrorCode::GroupIdNotFound.code();
     let response = OffsetDeleteResponse { error_code: code, ..Default::default() };
@@ -189,7 +189,7 @@ fn what_is_wrong_with_a_group_is_wrong_with_each_of_its_partitions() {
 }
 
 #[test]
-fn members_are_told_apart_by_how_they_were_named() {
+fn removal_results_are_matched_by_member_id_or_instance_id() {
     let members =
         vec![MemberToRemove::Member("m".to_owned()), MemberToRemove::Instance("i".to_owned())];
     let call = RemoveGroupMembers {

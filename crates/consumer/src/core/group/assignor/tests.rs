@@ -21,7 +21,7 @@ fn shown(shares: &Shares, member: &str) -> Vec<String> {
 }
 
 #[test]
-fn range_gives_neighbours_and_the_first_ones_more() {
+fn range_assigns_consecutive_partitions_and_the_remainder_to_the_first_members() {
     let members = members(&[("a", member(&["t", "u"])), ("b", member(&["t", "u"]))]);
     let shares = Assignor::Range.share(&topics(&[("t", 3), ("u", 3)]), &members, &Racks::new());
     assert_eq!(shown(&shares, "a"), ["t-0", "t-1", "u-0", "u-1"]);
@@ -29,7 +29,7 @@ fn range_gives_neighbours_and_the_first_ones_more() {
 }
 
 #[test]
-fn round_robin_deals_across_topics() {
+fn round_robin_continues_across_topics() {
     let members = members(&[("a", member(&["t", "u"])), ("b", member(&["t", "u"]))]);
     let shares =
         Assignor::RoundRobin.share(&topics(&[("t", 3), ("u", 3)]), &members, &Racks::new());
@@ -38,7 +38,7 @@ fn round_robin_deals_across_topics() {
 }
 
 #[test]
-fn static_members_come_first_by_their_lasting_names() {
+fn static_members_come_first_sorted_by_instance_id() {
     let named =
         |name: &'static str| Claim { instance_id: Some(Str::from_static(name)), ..member(&["t"]) };
     let members = members(&[("1", member(&["t"])), ("2", named("y")), ("3", named("x"))]);
@@ -63,7 +63,7 @@ fn a_cooperative_move_takes_two_rounds() {
 }
 
 #[test]
-fn names_are_those_of_java() {
+fn assignor_names_match_the_java_client() {
     for assignor in Assignor::ALL {
         assert_eq!(Assignor::from_name(assignor.name()), Some(assignor));
     }
@@ -112,7 +112,7 @@ proptest! {
     }
 
     #[test]
-    fn a_sticky_share_is_even_and_stays((topics, mut members) in group()) {
+    fn a_sticky_assignment_is_balanced_and_stable((topics, mut members) in group()) {
         let first = Assignor::Sticky.share(&topics, &members, &Racks::new());
         for (member, claim) in &mut members {
             claim.owned = first[member].clone();
@@ -169,7 +169,7 @@ fn near(shares: &Shares, members: &Members, racks: &Racks) -> usize {
 
 proptest! {
     #[test]
-    fn partitions_are_read_nearby_as_far_as_equal_shares_allow(
+    fn partitions_are_rack_local_as_far_as_balance_allows(
         partitions in 1..40i32,
         places in any::<u64>(),
     ) {

@@ -78,7 +78,7 @@ fn deletions(world: &World) -> Vec<(&str, Uuid)> {
 }
 
 #[test]
-fn each_switching_on_has_a_new_tier_id_and_each_end_leaves_a_deletion() {
+fn enabling_tiering_assigns_a_new_tier_id_and_ending_it_schedules_a_deletion() {
     let mut world = cluster(version::TIERS);
     run(&mut world, creation(vec![create("plain")])).unwrap();
     assert_eq!(world.image.feature_level(version::FEATURE), version::FIRST);
@@ -102,7 +102,7 @@ fn each_switching_on_has_a_new_tier_id_and_each_end_leaves_a_deletion() {
 }
 
 #[test]
-fn an_old_node_refuses_only_the_tiered_item() {
+fn with_an_old_node_only_the_tiered_item_is_rejected() {
     let mut world = cluster(version::SECURITY);
     let reply = run(&mut world, creation(vec![tiered("t"), create("plain")])).unwrap();
     let CommandReply::TopicsCreated(results) = reply else { panic!("{reply:?}") };
@@ -115,7 +115,7 @@ fn an_old_node_refuses_only_the_tiered_item() {
 }
 
 #[test]
-fn an_upload_counts_for_the_present_tier_id_and_changes_the_topic() {
+fn an_upload_counts_only_for_the_current_tier_id_and_marks_the_topic_changed() {
     let mut world = cluster(version::TIERS);
     run(&mut world, creation(vec![tiered("t")])).unwrap();
     let TierTopic { topic_id, tier_id, .. } = tier(&world, "t").unwrap();
@@ -135,7 +135,7 @@ fn an_upload_counts_for_the_present_tier_id_and_changes_the_topic() {
 }
 
 #[test]
-fn the_widest_topic_fits_its_record() {
+fn a_topic_with_the_most_partitions_fits_its_record() {
     let uploaded = (0..).take(PARTITIONS_PER_TOPIC_MAX).collect();
     let topic = TierTopic { topic_id: STORED, tier_id: STORED, uploaded };
     assert!(bounded(Record::TierTopic(topic)).is_ok());
