@@ -352,8 +352,9 @@ fn command_at(bootstrap: &str, arguments: &str) {
     let output = Command::new(env!("CARGO_BIN_EXE_headwater"))
         .args(arguments.split(' '))
         .env("HEADWATER_BOOTSTRAP_SERVER", bootstrap)
-        .stdin(fs::File::open(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")).unwrap())
-        .finish();
+        .finish_with_input(
+            fs::File::open(concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")).unwrap(),
+        );
     assert!(output.status.success(), "{arguments}: {output:?}");
 }
 

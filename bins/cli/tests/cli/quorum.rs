@@ -65,8 +65,7 @@ fn expect(cluster: &TestCluster, code: i32, line: &str, input: Stdio) -> (String
         .args(line.split(' '))
         .args(["-b", &cluster.bootstrap()])
         .env_remove("HEADWATER_PROFILE")
-        .stdin(input)
-        .finish();
+        .finish_with_input(input);
     let [out, errors] = [output.stdout, output.stderr].map(|text| String::from_utf8(text).unwrap());
     assert_eq!(output.status.code(), Some(code), "{line}: {out}{errors}");
     (out, errors)

@@ -27,7 +27,10 @@ const OPEN_FILES: u64 = 10_240;
 pub trait TimeLimited {
     fn start(&mut self) -> Process;
     /// Runs the command without input, and captures both outputs.
-    fn finish(&mut self) -> Output;
+    fn finish(&mut self) -> Output {
+        self.finish_with_input(Stdio::null())
+    }
+    fn finish_with_input(&mut self, input: impl Into<Stdio>) -> Output;
 }
 
 impl TimeLimited for Command {
@@ -35,8 +38,8 @@ impl TimeLimited for Command {
         Process::start(self, RUN_TIME_MAX)
     }
 
-    fn finish(&mut self) -> Output {
-        self.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).start().output()
+    fn finish_with_input(&mut self, input: impl Into<Stdio>) -> Output {
+        self.stdin(input).stdout(Stdio::piped()).stderr(Stdio::piped()).start().output()
     }
 }
 
