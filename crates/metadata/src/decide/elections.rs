@@ -1,11 +1,10 @@
 //! Elections that an administrator asks for.
 
 use super::configs::ElectionRules;
-use super::partitions::find;
 use super::transition::Transition;
 use super::{DecideContext, Emitter, check_item_count};
 use crate::command::{CommandError, CommandReply, ElectLeaders, ElectionType, ItemResult};
-use crate::image::{Image, PartitionImage};
+use crate::image::{Image, PartitionState};
 use crate::record::Kind;
 use headwater_types::{ErrorCode, TopicPartition};
 
@@ -54,26 +53,25 @@ fn plan(
     place: TopicPartition,
     election: ElectionType,
     context: &DecideContext<'_>,
-) -> ItemResult<PartitionImage> {
+) -> ItemResult<PartitionState> {
     let unknown = |text: String| CommandError::new(ErrorCode::UnknownTopicOrPartition, text);
     let topic = image
         .topic(place.topic)
         .ok_or_else(|| unknown(format!("No such topic id as {}", place.topic)))?;
-    let partition = find(image, place).ok_or_else(|| {
+    let state = topic.partition_state(place.partition).ok_or_else(|| {
         unknown(format!("No such partition as {}-{}", topic.name, place.partition))
     })?;
-    let is_done = |partition: &PartitionImage| match election {
-        ElectionType::Preferred => partition.has_preferred_leader(),
-        ElectionType::Unclean => partition.leader.is_some(),
+    let is_done = |state: &PartitionState| match election {
+        ElectionType::Preferred => state.image.has_preferred_leader(),
+        ElectionType::Unclean => state.image.leader.is_some(),
     };
-    if is_done(partition) {
+    if is_done(state) {
         return Err(CommandError::new(
             ErrorCode::ElectionNotNeeded,
             "Leader election not needed for topic partition.",
         ));
     }
-    let mut transition =
-        Transition::new(image, partition, ElectionRules::of(image, topic, context));
+    let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
     transition.is_requested = true;
     transition.elect_preferred = election == ElectionType::Preferred;
     transition.rules.unclean = election == ElectionType::Unclean;

@@ -7,7 +7,7 @@ use crate::command::{
     AlterPartition, AlteredPartition, AssignReplicasToDirs, CommandError, CommandReply, ItemResult,
     PartitionAlteration, ReplicaDirectory,
 };
-use crate::image::{Image, PartitionImage};
+use crate::image::{Image, PartitionState};
 use crate::record::Kind;
 use headwater_types::{BrokerId, DirectoryId, ErrorCode, TopicPartition};
 use std::collections::BTreeSet;
@@ -37,21 +37,18 @@ fn alter_one(
 ) -> Result<ItemResult<AlteredPartition>, CommandError> {
     let image = out.image();
     let found = find(image, wish.partition).zip(image.topic(wish.partition.topic));
-    let Some((partition, topic)) = found else {
+    let Some((state, topic)) = found else {
         return Ok(Err(ErrorCode::UnknownTopicOrPartition.into()));
     };
-    let mut transition =
-        Transition::new(image, partition, ElectionRules::of(image, topic, context));
+    let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
     transition.new.isr = wish.new_isr.iter().map(|(id, _)| *id).collect();
     transition.new.leader_recovering = wish.leader_recovering;
-    let old_leader = partition.leader;
+    let old_leader = state.image.leader;
     // A leader requests the current ISR if it does not know the outcome of an earlier request. That request may still
     // be in flight, so bump the partition epoch to invalidate it.
-    let new = transition.finish().unwrap_or_else(|| PartitionImage {
-        partition_epoch: partition.partition_epoch.saturating_add(1),
-        ..partition.clone()
-    });
+    let new = transition.finish().unwrap_or_else(|| state.with_next_partition_epoch());
     out.emit(Kind::Partition(new.to_record(wish.partition.topic, wish.partition.partition)))?;
+    let new = new.image;
     if new.leader != old_leader {
         return Ok(Err(ErrorCode::NewLeaderElected.into()));
     }
@@ -73,7 +70,7 @@ fn check_alteration(
     if image.topic(wish.partition.topic).is_none() {
         return Err(ErrorCode::UnknownTopicId);
     }
-    let partition = find(image, wish.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let partition = &find(image, wish.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?.image;
     if wish.leader_epoch > partition.leader_epoch
         || wish.partition_epoch > partition.partition_epoch
     {
@@ -141,13 +138,13 @@ fn plan_directory(
     broker: BrokerId,
     replica: &ReplicaDirectory,
     context: &DecideContext<'_>,
-) -> Result<Option<PartitionImage>, ErrorCode> {
+) -> Result<Option<PartitionState>, ErrorCode> {
     let topic = image.topic(replica.partition.topic).ok_or(ErrorCode::UnknownTopicId)?;
-    let partition = find(image, replica.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let state = find(image, replica.partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
+    let partition = &state.image;
     let before = partition.directory_of(broker).ok_or(ErrorCode::NotLeaderOrFollower)?;
     let is_online = |folder| image.broker(broker).is_some_and(|one| one.log_dirs.contains(&folder));
-    let mut transition =
-        Transition::new(image, partition, ElectionRules::of(image, topic, context));
+    let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
     transition.set_directory(broker, replica.directory);
     if replica.directory == DirectoryId::LOST && before != DirectoryId::LOST {
         // The broker wants to discard a damaged log, so another replica must be known to have all records.
@@ -173,8 +170,8 @@ fn plan_directory(
 }
 
 /// A partition of the image.
-pub(super) fn find(image: &Image, partition: TopicPartition) -> Option<&PartitionImage> {
-    image.topic(partition.topic)?.partition(partition.partition)
+pub(super) fn find(image: &Image, partition: TopicPartition) -> Option<&PartitionState> {
+    image.topic(partition.topic)?.partition_state(partition.partition)
 }
 
 /// Rejects a request from an earlier incarnation of a broker.

@@ -176,6 +176,7 @@ fn check_invariants(image: &Image) {
             assert_eq!(state.directories.len(), state.replicas.len());
             assert!(state.isr.iter().all(|id| state.replicas.contains(id)));
             assert!(state.elr.iter().all(|id| state.replicas.contains(id)));
+            assert!(state.last_known_elr.iter().all(|id| state.replicas.contains(id)));
             assert!(!state.elr.iter().any(|id| state.isr.contains(id)));
             assert!(!state.original_replicas().is_empty() && !state.target_replicas().is_empty());
             assert!(state.adding_replicas.iter().all(|id| state.target_replicas().contains(id)));
@@ -233,8 +234,10 @@ proptest! {
             let _ = world.run(command(step, &before));
             for topic in before.topics() {
                 let Some(now) = world.image.topic(topic.id) else { continue };
-                for (index, old) in topic.partitions() {
-                    let new = now.partition(index).unwrap();
+                for (index, old) in topic.partition_states() {
+                    let new = now.partition_state(index).unwrap();
+                    let is_unchanged = new == old;
+                    let (old, new) = (&old.image, &new.image);
                     prop_assert!(new.leader_epoch >= old.leader_epoch);
                     prop_assert!(new.partition_epoch >= old.partition_epoch);
                     let loses_replica = old.replicas.iter().any(|id| !new.replicas.contains(id));
@@ -244,7 +247,7 @@ proptest! {
                     if new.leader != old.leader || loses_replica {
                         prop_assert!(new.leader_epoch > old.leader_epoch);
                     }
-                    prop_assert_eq!(new == old, new.partition_epoch == old.partition_epoch);
+                    prop_assert_eq!(is_unchanged, new.partition_epoch == old.partition_epoch);
                 }
             }
         }

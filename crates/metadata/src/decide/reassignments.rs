@@ -10,7 +10,7 @@ use super::topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment};
 use super::transition::{Transition, change_topic};
 use super::{DecideContext, Emitter, check_item_count};
 use crate::command::{CommandError, CommandReply, ItemResult, ReassignPartitions, Reassignment};
-use crate::image::{Image, PartitionImage};
+use crate::image::{Image, PartitionImage, PartitionState};
 use crate::record::Kind;
 use headwater_types::{BrokerId, ErrorCode, TopicId};
 
@@ -44,20 +44,19 @@ fn plan(
     command: &ReassignPartitions,
     wish: &Reassignment,
     context: &DecideContext<'_>,
-) -> ItemResult<(TopicId, Option<PartitionImage>)> {
+) -> ItemResult<(TopicId, Option<PartitionState>)> {
     let unknown = |text: String| CommandError::new(ErrorCode::UnknownTopicOrPartition, text);
     let (name, index) = (&wish.topic, wish.partition);
     let topic = image
         .topic_named(name)
         .ok_or_else(|| unknown(format!("Unable to find a topic named {name}.")))?;
-    let partition = topic
-        .partition(index)
+    let state = topic
+        .partition_state(index)
         .ok_or_else(|| unknown(format!("Unable to find partition {name}:{index}.")))?;
-    let mut transition =
-        Transition::new(image, partition, ElectionRules::of(image, topic, context));
+    let mut transition = Transition::new(image, state, ElectionRules::of(image, topic, context));
     let Some(target) = &wish.replicas else { return Ok((topic.id, cancel(transition, wish)?)) };
     check_assignment(image, target, None)?;
-    let (from, to) = (partition.original_replicas().len(), target.len());
+    let (from, to) = (state.image.original_replicas().len(), target.len());
     if from != to && !command.allow_replication_factor_change {
         let text = format!("The replication factor is changed from {from} to {to}");
         return Err(CommandError::new(ErrorCode::InvalidReplicationFactor, text));
@@ -89,7 +88,7 @@ fn begin(transition: &mut Transition<'_>, target: &[BrokerId]) {
 fn cancel(
     mut transition: Transition<'_>,
     wish: &Reassignment,
-) -> ItemResult<Option<PartitionImage>> {
+) -> ItemResult<Option<PartitionState>> {
     let old = transition.old;
     if !old.is_reassigning() {
         let text = "No partition reassignment is in progress.";
@@ -105,7 +104,7 @@ fn cancel(
     if !old.adding_replicas.iter().any(|id| is_electable(old, id)) {
         return Ok(new);
     }
-    let leader = new.as_ref().and_then(|new| new.leader);
+    let leader = new.as_ref().and_then(|new| new.image.leader);
     let reason = if !leader.is_some_and(|id| allows_loss || is_complete(&id)) {
         "it would require an unclean leader election."
     } else if is_short && !allows_loss {

@@ -4,7 +4,8 @@ use super::tests::{World, broker, create};
 use super::*;
 use crate::command::*;
 use crate::config::{ServerConfig, TableRules};
-use crate::image::PartitionImage;
+use crate::image::{PartitionImage, apply};
+use crate::record::PartitionRecord;
 use headwater_types::{PartitionIndex, TopicPartition};
 
 const FIRST: PartitionIndex = PartitionIndex(0);
@@ -42,7 +43,16 @@ impl Cluster {
     }
 
     fn state(&self) -> PartitionImage {
-        partitions::find(&self.0.image, self.place()).unwrap().clone()
+        partitions::find(&self.0.image, self.place()).unwrap().image.clone()
+    }
+
+    /// The last partition record that a decision has emitted.
+    fn last_record(&self) -> &PartitionRecord {
+        let last = self.0.records.iter().rev().find_map(|record| match &record.kind {
+            Some(Kind::Partition(partition)) => Some(partition),
+            _ => None,
+        });
+        last.unwrap()
     }
 
     fn epoch_of(&self, id: i32) -> i64 {
@@ -177,7 +187,7 @@ fn a_partition_that_begins_below_the_minimum_outlives_its_first_leader() {
         validate_only: false,
     }));
     let second = TopicPartition { partition: PartitionIndex(1), ..cluster.place() };
-    assert_eq!(partitions::find(&cluster.0.image, second).unwrap().elr, ids(&[2, 3]));
+    assert_eq!(partitions::find(&cluster.0.image, second).unwrap().image.elr, ids(&[2, 3]));
     cluster.fence(&[1]).unfence(2).is("1,3,2 leader 2 isr 2 elr 1,3");
 }
 
@@ -359,8 +369,50 @@ fn a_replica_that_was_in_sync_loses_its_rank_with_its_disk() {
 fn formerly_in_sync_replicas_are_stored_as_negative_ids() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
     cluster.set("min.insync.replicas", "1").fence(&[1, 2, 3]).unfence(1).unfence(2);
-    assert_eq!(cluster.state().last_known_elr, ids(&[3, -3, -2]));
+    assert_eq!(cluster.state().last_known_elr, ids(&[3]));
+    assert_eq!(cluster.last_record().last_known_elr, [3, -3, -2]);
     cluster.restart_with(3, &[OTHER_FOLDER]).is("1,2,3");
+}
+
+#[test]
+fn an_unclean_election_follows_the_order_in_a_stored_record() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    cluster.fence(&[3]);
+    let stored = Kind::Partition(PartitionRecord {
+        topic_id: Some(cluster.place().topic.into()),
+        replicas: vec![1, 2, 3],
+        elr: vec![3],
+        last_known_elr: vec![3, -3, -2],
+        leader: -1,
+        ..PartitionRecord::default()
+    });
+    cluster.0.image = apply(&cluster.0.image, &stored.into()).unwrap();
+    cluster.elect(ElectionType::Unclean).unwrap().is("1,2,3 leader 2 isr 2");
+    assert_eq!(cluster.last_record().last_known_elr, [-4, -2]);
+}
+
+#[test]
+fn a_change_of_only_the_former_isr_emits_a_record() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    let before = cluster.in_sync(&[1, 2]).last_record().clone();
+    cluster.run(Command::LoseDirectories(LoseDirectories {
+        broker: BrokerId(3),
+        broker_epoch: cluster.epoch_of(3),
+        directories: broker(3).log_dirs,
+        crashed: Vec::new(),
+        unsynced: Vec::new(),
+        syncs_by_default: true,
+    }));
+    let expected = PartitionRecord { last_known_elr: Vec::new(), partition_epoch: 2, ..before };
+    assert_eq!(cluster.last_record(), &expected);
+}
+
+#[test]
+fn a_request_for_the_current_isr_keeps_the_former_isr() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    let record = cluster.in_sync(&[1, 2]).in_sync(&[1, 2]).last_record();
+    assert_eq!(record.partition_epoch, 2);
+    assert_eq!(record.last_known_elr, [-4]);
 }
 
 #[test]

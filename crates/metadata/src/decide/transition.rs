@@ -11,7 +11,7 @@
 use super::configs::ElectionRules;
 use super::{DecideContext, Emitter};
 use crate::command::CommandError;
-use crate::image::{Image, PartitionImage, TopicImage};
+use crate::image::{Image, PartitionImage, PartitionState, TopicImage};
 use crate::record::Kind;
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch};
 
@@ -21,6 +21,8 @@ pub(super) struct Transition<'a> {
     pub(super) image: &'a Image,
     /// The state before the change.
     pub(super) old: &'a PartitionImage,
+    /// The formerly in-sync replicas before the change.
+    old_former_isr: &'a [BrokerId],
     /// The state so far. [`Transition::finish`] decides the leader, the eligible replicas and the epochs.
     pub(super) new: PartitionImage,
     /// The topic's rules.
@@ -39,11 +41,12 @@ pub(super) struct Transition<'a> {
 
 impl<'a> Transition<'a> {
     /// Starts from the unchanged state.
-    pub(super) fn new(image: &'a Image, old: &'a PartitionImage, rules: ElectionRules) -> Self {
+    pub(super) fn new(image: &'a Image, old: &'a PartitionState, rules: ElectionRules) -> Self {
         Self {
             image,
-            old,
-            new: old.clone(),
+            old: &old.image,
+            old_former_isr: &old.former_isr,
+            new: old.image.clone(),
             rules,
             elect_preferred: false,
             is_requested: false,
@@ -93,7 +96,7 @@ impl<'a> Transition<'a> {
     }
 
     /// The new state; `None` if nothing changes.
-    pub(super) fn finish(mut self) -> Option<PartitionImage> {
+    pub(super) fn finish(mut self) -> Option<PartitionState> {
         self.complete_reassignment();
         self.new.elr = self.eligible();
         self.elect();
@@ -102,19 +105,20 @@ impl<'a> Transition<'a> {
         if self.is_requested || !self.rules.unclean {
             self.complete_reassignment();
         }
-        let Self { old, mut new, lost, .. } = self;
-        if new.isr.len() >= new.min_in_sync(self.rules.min_in_sync) {
+        if self.new.isr.len() >= self.new.min_in_sync(self.rules.min_in_sync) {
             // The leader commits again, so replicas outside the in-sync set fall behind.
-            new.elr.clear();
+            self.new.elr.clear();
         }
+        let former_isr = self.former_isr();
+        let Self { old, mut new, lost, .. } = self;
         let last_leader = match (new.leader, old.leader) {
             (Some(_), _) => None,
             (None, Some(last)) if new.isr.is_empty() => Some(last),
             (None, _) => old.last_known_leader(),
         };
         let last_leader = last_leader.filter(|id| lost != Some(*id) && new.replicas.contains(id));
-        new.set_last_known(last_leader, &formerly_in_sync(old, &new, lost));
-        if new == *old && !self.restart_leader {
+        new.last_known_elr = last_leader.into_iter().collect();
+        if new == *old && former_isr == self.old_former_isr && !self.restart_leader {
             return None;
         }
         // A removed replica deletes its log. Bump the leader epoch, so that its earlier fetches do not count if it is
@@ -124,7 +128,7 @@ impl<'a> Transition<'a> {
             new.leader_epoch = LeaderEpoch(old.leader_epoch.0.saturating_add(1));
         }
         new.partition_epoch = old.partition_epoch.saturating_add(1);
-        Some(new)
+        Some(PartitionState { image: new, former_isr })
     }
 
     /// Removes the old replicas of a reassignment, once the partition is safe without them.
@@ -188,7 +192,7 @@ impl<'a> Transition<'a> {
             ranked.extend(new.last_known_leader());
         }
         if self.rules.unclean {
-            ranked.extend(formerly_in_sync(self.old, new, self.lost));
+            ranked.extend(self.former_isr());
             // A replica that a reassignment adds may have copied little.
             ranked.extend(new.original_replicas());
             ranked.extend(&new.adding_replicas);
@@ -201,19 +205,15 @@ impl<'a> Transition<'a> {
             && self.new.replicas.contains(&id)
             && self.image.broker(id).is_some_and(|broker| self.new.is_online_on(broker))
     }
-}
 
-/// The replicas that have left the in-sync and eligible sets and still have their logs. The last one to leave comes
-/// first, because it has the most committed records.
-fn formerly_in_sync(
-    old: &PartitionImage,
-    new: &PartitionImage,
-    lost: Option<BrokerId>,
-) -> Vec<BrokerId> {
-    let all = old.isr.iter().chain(&old.elr).copied().chain(old.formerly_in_sync());
-    all.filter(|id| !new.isr.contains(id) && !new.elr.contains(id))
-        .filter(|id| lost != Some(*id) && new.replicas.contains(id))
-        .collect()
+    /// The new value of [`PartitionState::former_isr`].
+    fn former_isr(&self) -> Vec<BrokerId> {
+        let Self { old, new, .. } = self;
+        let all = old.isr.iter().chain(&old.elr).chain(self.old_former_isr).copied();
+        all.filter(|id| !new.isr.contains(id) && !new.elr.contains(id))
+            .filter(|id| self.lost != Some(*id) && new.replicas.contains(id))
+            .collect()
+    }
 }
 
 /// Runs `change` on each partition of the cluster that `select` picks, and emits the new states.
@@ -241,8 +241,8 @@ pub(super) fn change_topic(
     out.lift_limit();
     let image = out.image().clone();
     let rules = ElectionRules::of(&image, topic, context);
-    for (index, partition) in topic.partitions().filter(|(_, partition)| select(partition)) {
-        let mut transition = Transition::new(&image, partition, rules);
+    for (index, state) in topic.partition_states().filter(|(_, state)| select(&state.image)) {
+        let mut transition = Transition::new(&image, state, rules);
         change(&mut transition);
         if let Some(new) = transition.finish() {
             out.emit(Kind::Partition(new.to_record(topic.id, index)))?;

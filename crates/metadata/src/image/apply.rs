@@ -5,7 +5,7 @@
 
 use super::{
     BrokerImage, Changes, ConfigResource, ConfigResourceKind, Configs, Delta, Endpoint,
-    FeatureRange, Image, MemberImage, PartitionImage, Position, TopicImage, has_collision_chars,
+    FeatureRange, Image, MemberImage, PartitionState, Position, TopicImage, has_collision_chars,
     unified,
 };
 use crate::extension::{OpenKind, Record, TierTopic};
@@ -13,7 +13,7 @@ use crate::record::{
     BrokerRecord, ConfigRecord, Kind, MetadataRecord, PartitionRecord, TopicRecord, uuid,
 };
 use crate::version;
-use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, TopicId};
+use headwater_types::{BrokerId, TopicId};
 use rpds::VectorSync;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -257,7 +257,7 @@ impl ImageBuilder {
 
     fn partition(&mut self, record: &PartitionRecord) -> Result<(), ApplyError> {
         let id = uuid(record.topic_id);
-        let partition = partition_image(record);
+        let partition = PartitionState::from_record(record);
         let topic = self.topic_mut(id)?;
         let count = topic.partitions.len();
         let gap = ApplyError::PartitionGap { topic: id, partition: record.partition, count };
@@ -334,26 +334,6 @@ fn broker_image(record: &BrokerRecord) -> Result<BrokerImage, ApplyError> {
         fenced: record.fenced,
         in_controlled_shutdown: record.in_controlled_shutdown,
     })
-}
-
-fn partition_image(record: &PartitionRecord) -> PartitionImage {
-    let brokers = |ids: &[i32]| ids.iter().map(|&id| BrokerId(id)).collect::<Vec<_>>();
-    let mut directories: Vec<DirectoryId> =
-        record.directories.iter().map(|&id| id.into()).collect();
-    directories.resize(record.replicas.len(), DirectoryId::ZERO);
-    PartitionImage {
-        replicas: brokers(&record.replicas),
-        directories,
-        isr: brokers(&record.isr),
-        elr: brokers(&record.elr),
-        last_known_elr: brokers(&record.last_known_elr),
-        adding_replicas: brokers(&record.adding_replicas),
-        removing_replicas: brokers(&record.removing_replicas),
-        leader: (record.leader >= 0).then_some(BrokerId(record.leader)),
-        leader_epoch: LeaderEpoch(record.leader_epoch),
-        partition_epoch: record.partition_epoch,
-        leader_recovering: record.leader_recovering,
-    }
 }
 
 #[cfg(test)]

@@ -1,12 +1,11 @@
 //! Converts an image back into records, which are the contents of a snapshot.
 
-use super::{BrokerImage, ConfigResourceKind, Configs, Endpoint, Image, PartitionImage};
+use super::{BrokerImage, ConfigResourceKind, Configs, Endpoint, Image};
 use crate::record::{
     BrokerEpochRecord, BrokerRecord, ClusterRecord, ConfigRecord, FeatureLevelRecord,
-    FeatureRangeRecord, Id, Kind, MetadataRecord, PartitionRecord, ProducerIdsRecord,
-    RemoveTopicRecord, TopicRecord,
+    FeatureRangeRecord, Id, Kind, MetadataRecord, ProducerIdsRecord, RemoveTopicRecord,
+    TopicRecord,
 };
-use headwater_types::{BrokerId, PartitionIndex, TopicId};
 
 impl Image {
     /// The records that rebuild this image from an empty one, in order.
@@ -52,7 +51,7 @@ impl Image {
                 &topic.configs,
             );
             let partitions = topic
-                .partitions()
+                .partition_states()
                 .map(|(index, partition)| Kind::Partition(partition.to_record(topic.id, index)));
             std::iter::once(Kind::Topic(record)).chain(configs).chain(partitions)
         });
@@ -111,28 +110,6 @@ impl BrokerImage {
             log_dirs: self.log_dirs.iter().map(|&id| id.into()).collect(),
             fenced: self.fenced,
             in_controlled_shutdown: self.in_controlled_shutdown,
-        }
-    }
-}
-
-impl PartitionImage {
-    /// The record with this partition's full state.
-    pub fn to_record(&self, topic: TopicId, index: PartitionIndex) -> PartitionRecord {
-        let ids = |brokers: &[BrokerId]| brokers.iter().map(|id| id.0).collect::<Vec<_>>();
-        PartitionRecord {
-            topic_id: Some(topic.into()),
-            partition: index.0,
-            replicas: ids(&self.replicas),
-            directories: self.directories.iter().map(|&id| id.into()).collect(),
-            isr: ids(&self.isr),
-            elr: ids(&self.elr),
-            last_known_elr: ids(&self.last_known_elr),
-            adding_replicas: ids(&self.adding_replicas),
-            removing_replicas: ids(&self.removing_replicas),
-            leader: self.leader.map_or(-1, |id| id.0),
-            leader_epoch: self.leader_epoch.0,
-            partition_epoch: self.partition_epoch,
-            leader_recovering: self.leader_recovering,
         }
     }
 }

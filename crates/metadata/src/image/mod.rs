@@ -12,6 +12,7 @@ mod export;
 mod extensions;
 mod member;
 mod mirrors;
+mod partition_state;
 mod tiers;
 mod topic;
 
@@ -20,6 +21,7 @@ pub use broker::{BrokerImage, Endpoint, FeatureRange, SecurityProtocol};
 pub use configs::{ConfigResource, ConfigResourceKind, Configs};
 pub use delta::{Changes, Delta, TopicChange, delta};
 pub use member::{MemberImage, Vote};
+pub(crate) use partition_state::PartitionState;
 pub use topic::{MIN_IN_SYNC_UNSET, PartitionImage, TopicImage, default_min_in_sync};
 
 use deleted::DeletedTopics;

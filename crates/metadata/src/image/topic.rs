@@ -1,6 +1,6 @@
 //! A topic and its partitions as the cluster knows them.
 
-use super::{BrokerImage, Configs};
+use super::{BrokerImage, Configs, PartitionState};
 use headwater_types::{BrokerId, DirectoryId, LeaderEpoch, PartitionIndex, TopicId};
 use rpds::VectorSync;
 use std::sync::Arc;
@@ -24,17 +24,29 @@ pub struct TopicImage {
     /// Its config overrides.
     pub configs: Arc<Configs>,
     /// By index, without gaps.
-    pub(super) partitions: VectorSync<PartitionImage>,
+    pub(super) partitions: VectorSync<PartitionState>,
 }
 
 impl TopicImage {
     /// One partition.
     pub fn partition(&self, index: PartitionIndex) -> Option<&PartitionImage> {
-        self.partitions.get(usize::try_from(index.0).ok()?)
+        self.partition_state(index).map(|state| &state.image)
     }
 
     /// All partitions in order.
     pub fn partitions(&self) -> impl Iterator<Item = (PartitionIndex, &PartitionImage)> {
+        self.partition_states().map(|(index, state)| (index, &state.image))
+    }
+
+    /// The full state of one partition.
+    pub(crate) fn partition_state(&self, index: PartitionIndex) -> Option<&PartitionState> {
+        self.partitions.get(usize::try_from(index.0).ok()?)
+    }
+
+    /// The full states of all partitions in order.
+    pub(crate) fn partition_states(
+        &self,
+    ) -> impl Iterator<Item = (PartitionIndex, &PartitionState)> {
         (0..).map(PartitionIndex).zip(self.partitions.iter())
     }
 
@@ -46,7 +58,7 @@ impl TopicImage {
     /// The replica count of its first partition, which new partitions also get, as in Kafka. Replicas that a
     /// reassignment removes do not count.
     pub fn replication_factor(&self) -> usize {
-        self.partitions.first().map_or(0, |partition| partition.target_replicas().len())
+        self.partitions.first().map_or(0, |state| state.image.target_replicas().len())
     }
 }
 
@@ -62,8 +74,7 @@ pub struct PartitionImage {
     pub isr: Vec<BrokerId>,
     /// The eligible leader replicas (KIP-966), a subset of `replicas` without those of `isr`.
     pub elr: Vec<BrokerId>,
-    /// The last leader, if `isr` is empty. Negative entries are not broker ids: they rank replicas for an unclean
-    /// election.
+    /// The last leader, if `isr` is empty.
     pub last_known_elr: Vec<BrokerId>,
     /// The replicas that a reassignment adds.
     pub adding_replicas: Vec<BrokerId>,
@@ -114,20 +125,7 @@ impl PartitionImage {
     /// The last leader of a partition that has none, unless that replica has lost its log.
     #[doc(hidden)]
     pub fn last_known_leader(&self) -> Option<BrokerId> {
-        self.last_known_elr.iter().copied().find(|id| id.0 >= 0)
-    }
-
-    /// The replicas that have left `isr` and `elr` and still have their logs. The last one to leave comes first.
-    pub(crate) fn formerly_in_sync(&self) -> impl Iterator<Item = BrokerId> {
-        self.last_known_elr.iter().filter(|id| id.0 < 0).map(|id| BrokerId(!id.0))
-    }
-
-    /// Stores the last leader and the formerly in-sync replicas in `last_known_elr`. The latter are stored as
-    /// `-1 - id`, which release 0.1.1 ignores. It would mistake a plain id for the last leader, and elect it even with
-    /// unclean elections disabled.
-    pub(crate) fn set_last_known(&mut self, leader: Option<BrokerId>, former: &[BrokerId]) {
-        let former = former.iter().map(|id| BrokerId(!id.0));
-        self.last_known_elr = leader.into_iter().chain(former).collect();
+        self.last_known_elr.first().copied()
     }
 
     /// Whether a reassignment runs.

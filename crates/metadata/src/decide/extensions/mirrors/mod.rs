@@ -12,7 +12,7 @@ use crate::decide::{DecideContext, Emitter, check_item_count, check_topic_name};
 use crate::extension::{
     Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic, Record, Reply,
 };
-use crate::image::{Image, PartitionImage};
+use crate::image::Image;
 use crate::limits::{
     MIRROR_FAILURES_MAX, MIRROR_PRODUCER_ID_STEP, MIRROR_REASON_CHARS_MAX, MIRROR_STOP_EPOCH_JUMP,
     MIRRORS_MAX,
@@ -253,9 +253,9 @@ fn epoch_above(image: &Image, id: TopicId, distance: i32) -> ItemResult<LeaderEp
 
 fn raise_epochs(out: &mut Emitter, id: TopicId, epoch: LeaderEpoch) -> Result<(), CommandError> {
     let Some(topic) = out.image().topic(id).cloned() else { return Ok(()) };
-    for (index, old) in topic.partitions().filter(|(_, old)| old.leader_epoch < epoch) {
-        let partition_epoch = old.partition_epoch.saturating_add(1);
-        let new = PartitionImage { leader_epoch: epoch, partition_epoch, ..old.clone() };
+    for (index, old) in topic.partition_states().filter(|(_, old)| old.image.leader_epoch < epoch) {
+        let mut new = old.with_next_partition_epoch();
+        new.image.leader_epoch = epoch;
         out.emit(Kind::Partition(new.to_record(id, index)))?;
     }
     Ok(())

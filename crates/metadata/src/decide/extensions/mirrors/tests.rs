@@ -194,3 +194,16 @@ fn debug_shows_no_secret() {
     let text = format!("{change:?} {:?} {:?}", world.records, world.image);
     assert!(text.contains("kafka:9092") && !text.contains("hunter2"), "{text}");
 }
+
+#[test]
+fn raising_the_leader_epoch_keeps_the_former_isr() {
+    let mut world = one_broker();
+    world.run(Command::RegisterBroker(broker(2))).unwrap();
+    run(&mut world, creation(&[])).unwrap();
+    run(&mut world, orders(1, SOURCE_ID)).unwrap();
+    world.run(Command::FenceBroker(BrokerId(2))).unwrap();
+    run(&mut world, MirrorChange::RaiseEpochs(vec![(SOURCE_ID, LeaderEpoch(50))])).unwrap();
+    assert_eq!(epochs(&world), [50]);
+    let topic = world.image.topic(SOURCE_ID).unwrap();
+    assert_eq!(topic.partition_state(PartitionIndex(0)).unwrap().former_isr, [BrokerId(2)]);
+}
