@@ -26,10 +26,14 @@
 //!
 //! # Internals
 //!
+//! The broker and the controller pass commands as `OpenCommand`, and `decide/dispatch.rs` decides them. `compat`
+//! converts for the released functions.
+//!
 //! Successive images share their structure. `config/table/mod.rs` is the one table of all broker and topic
 //! settings, and `docs/reference/configuration.md` is generated from it.
 
 pub mod command;
+mod compat;
 pub mod config;
 pub mod decide;
 #[doc(hidden)]
@@ -39,6 +43,13 @@ mod known_users;
 pub mod limits;
 pub mod record;
 pub mod version;
+
+#[doc(hidden)]
+pub mod internal {
+    //! Items for Headwater's own crates. Any release may change them.
+    pub use crate::command::open::{OpenCommand, OpenOutcome, OpenReply, UnreadableExtension};
+    pub use crate::decide::dispatch::{OpenDecision, decide_open};
+}
 
 mod generated {
     //! Committed output of `cargo xtask codegen`.

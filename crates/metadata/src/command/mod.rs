@@ -6,6 +6,7 @@
 
 mod brokers;
 mod configs;
+pub(crate) mod open;
 mod partitions;
 mod quorum;
 mod topics;
@@ -26,7 +27,8 @@ pub use topics::{
     DeletedTopic, MorePartitions, NewTopic, TopicRef,
 };
 
-pub use wire::{WireError, decode_outcome, encode_outcome};
+pub use crate::compat::commands::{decode_outcome, encode_outcome};
+pub use wire::WireError;
 
 use crate::image::ConfigResource;
 use headwater_types::{BrokerId, ErrorCode, ProducerId, TopicPartition};

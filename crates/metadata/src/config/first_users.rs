@@ -3,8 +3,8 @@
 //! They enter the metadata log together with the cluster's id. No error quotes its input, which holds a password.
 
 use super::ServerConfig;
-use crate::command::Command;
-use crate::extension::{Extension, OpenCommand, ScramChange};
+use crate::command::open::OpenCommand;
+use crate::extension::{Extension, ScramChange};
 use base64::prelude::{BASE64_STANDARD as BASE64, Engine as _};
 use headwater_security::Secret;
 use headwater_security::sasl::{SCRAM_ITERATIONS, ScramCredential, ScramHash};
@@ -104,14 +104,13 @@ impl FirstUser {
     }
 
     pub fn to_file(users: Vec<ScramChange>) -> Vec<u8> {
-        [FILE_HEAD, &Command::from(Extension::AlterScram(users)).encode()].concat()
+        [FILE_HEAD, &OpenCommand::from(Extension::AlterScram(users)).encode()].concat()
     }
 
     /// `None` if the file is damaged, or of a newer version.
     pub fn from_file(bytes: &[u8]) -> Option<Vec<ScramChange>> {
-        let command = Command::decode(bytes.strip_prefix(FILE_HEAD)?).ok()?;
-        let Ok(OpenCommand::Extension(Extension::AlterScram(users))) = OpenCommand::read(&command)
-        else {
+        let command = OpenCommand::decode(bytes.strip_prefix(FILE_HEAD)?).ok()?;
+        let OpenCommand::Extension(Extension::AlterScram(users)) = command else {
             return None;
         };
         Some(users)

@@ -6,6 +6,7 @@
 mod adopt;
 mod brokers;
 mod configs;
+pub(crate) mod dispatch;
 mod elections;
 mod extensions;
 mod features;
@@ -23,31 +24,20 @@ mod topic_changes;
 mod topics;
 mod transition;
 
+pub use crate::compat::decide::{Decision, decide};
 #[doc(hidden)]
 pub use features::check_nodes_support;
 pub use placement::Placer;
 pub use topic_changes::{INTERNAL_TOPICS, OFFSETS_TOPIC, SHARE_STATE_TOPIC, TRANSACTIONS_TOPIC};
 pub use topics::{DEFAULT_REPLICATION_FACTOR_MAX, check_assignment, check_topic_name};
 
-use crate::command::{Command, CommandError, CommandReply, InitializeCluster};
-use crate::extension::{OpenCommand, Record, ScramChange};
+use crate::command::{CommandError, CommandReply, InitializeCluster};
+use crate::extension::{Record, ScramChange};
 use crate::image::{ConfigResource, Configs, FeatureRange, Image, ImageBuilder};
 use crate::limits;
 use crate::record::{ClusterRecord, FeatureLevelRecord, Kind, MetadataRecord};
 use headwater_types::{BrokerId, ErrorCode, Uuid};
 use std::sync::Arc;
-
-/// The result of deciding a command.
-#[derive(Clone, Debug)]
-pub struct Decision {
-    /// The records to commit as one entry of the metadata log. Empty if nothing changes.
-    pub records: Vec<MetadataRecord>,
-    /// To be given to the caller once the records are committed.
-    pub reply: CommandReply,
-    /// The image with the records applied, at the old position. The next command is decided
-    /// against it, even before the records are committed.
-    pub after: ImageBuilder,
-}
 
 /// The inputs of a decision other than the image and the command.
 pub struct DecideContext<'a> {
@@ -183,69 +173,6 @@ impl ConfigRules for AnythingGoes {
     fn default_value(&self, _: &ConfigResource, _: &str) -> Option<String> {
         None
     }
-}
-
-/// Decides a command.
-///
-/// # Errors
-///
-/// The whole command is rejected. The failure of a single item appears in the reply instead.
-pub fn decide(
-    image: &Image,
-    command: &Command,
-    context: &mut DecideContext<'_>,
-) -> Result<Decision, CommandError> {
-    let command = OpenCommand::read(command)
-        .map_err(|error| CommandError::new(ErrorCode::UnsupportedVersion, error.to_string()))?;
-    let mut out = Emitter::new(image);
-    let reply = match command {
-        OpenCommand::Plain(command) => decide_plain(&mut out, command, context)?,
-        OpenCommand::Extension(command) => extensions::decide(&mut out, command, context)?.into(),
-    };
-    Ok(Decision { records: out.records, reply, after: out.image })
-}
-
-fn decide_plain(
-    out: &mut Emitter,
-    command: &Command,
-    context: &mut DecideContext<'_>,
-) -> Result<CommandReply, CommandError> {
-    Ok(match command {
-        Command::InitializeCluster(command) => initialize_cluster(out, command, context.policy)?,
-        Command::RegisterBroker(command) => brokers::register(out, command, context)?,
-        Command::RegisterBrokerAfter { registration, replaced_epoch } => {
-            brokers::check_replaced(out.image(), registration, *replaced_epoch)?;
-            brokers::register(out, registration, context)?
-        }
-        Command::UnregisterBroker(broker) => brokers::unregister(out, *broker, context)?,
-        Command::FenceBroker(broker) => brokers::fence(out, *broker, context)?,
-        Command::UnfenceBroker(broker) => brokers::unfence(out, *broker, context)?,
-        Command::ControlledShutdown(broker) => brokers::controlled_shutdown(out, *broker, context)?,
-        Command::ChangeBrokerState(command) => brokers::change_state(out, command, context)?,
-        Command::LoseDirectories(command) => folders::lose_directories(out, command, context)?,
-        Command::AddVoter(_) | Command::RemoveVoter(_) | Command::DescribeQuorum => {
-            let text = "Only the leader of a quorum can answer this command.";
-            return Err(CommandError::new(ErrorCode::InvalidRequest, text));
-        }
-        Command::CreateTopics(command) => topics::create(out, command, context)?,
-        Command::AdoptTopic(command) => adopt::adopt(out, command, context)?,
-        Command::DeleteTopics(command) => topic_changes::delete(out, command, context)?,
-        Command::CreatePartitions(command) => {
-            topic_changes::create_partitions(out, command, context)?
-        }
-        Command::AlterConfigs(command) => configs::alter(out, command, context)?,
-        Command::IncrementalAlterConfigs(command) => {
-            configs::incremental_alter(out, command, context)?
-        }
-        Command::UpdateFeatures(command) => features::update(out, command, context)?,
-        Command::AllocateProducerIds(command) => brokers::allocate_producer_ids(out, *command)?,
-        Command::AlterPartition(command) => partitions::alter(out, command, context)?,
-        Command::AssignReplicasToDirs(command) => {
-            partitions::assign_directories(out, command, context)?
-        }
-        Command::ReassignPartitions(command) => reassignments::reassign(out, command, context)?,
-        Command::ElectLeaders(command) => elections::elect(out, command, context)?,
-    })
 }
 
 /// Collects a decision's records, and applies each to the working image immediately.

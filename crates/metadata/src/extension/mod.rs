@@ -1,11 +1,11 @@
 //! Commands, replies and records from `headwater.version` 3 on: ACLs, SCRAM users, quotas, delegation tokens, mirrors
 //! and tiered storage.
 //!
-//! `Command`, `CommandReply` and `record::Kind` are released and cannot get variants. The enums here can. `envelope` wraps
-//! them in the released ones for the log, the wire and the released functions, so no shell knows them. This crate reads
-//! the released ones through `OpenCommand` and `OpenKind`. `docs/contributing/recipes.md` lists the steps for a new variant.
+//! `Command`, `CommandReply` and `record::Kind` are released and cannot get variants. The enums here can. Commands and
+//! replies travel as `OpenCommand` and `OpenReply`, and `envelope` wraps records for the log.
+//! `docs/contributing/recipes.md` lists the steps for a new variant.
 
-pub(crate) mod envelope;
+mod envelope;
 mod mirror;
 mod quota;
 #[cfg(test)]
@@ -17,19 +17,13 @@ pub use mirror::{Mirror, MirrorChange, MirrorSettings, MirrorState, MirrorTopic,
 pub use quota::{QuotaChange, QuotaEntity, QuotaKey, Quotas};
 pub use tier::{TierChange, TierDeletion, TierTopic};
 
-use crate::command::{Command, CommandReply, ItemResult};
+use crate::command::ItemResult;
+use crate::command::open::OpenReply;
 use crate::record::Kind;
 use crate::version;
 use headwater_security::acl::{Acl, AclFilter};
 use headwater_security::sasl::{ScramCredential, ScramHash};
 use headwater_types::{TopicId, Uuid};
-
-/// Any command, without its envelope. New commands are added to [`Extension`].
-pub(crate) enum OpenCommand<'a> {
-    /// It carries no extension, so each variant means what its name says.
-    Plain(&'a Command),
-    Extension(Extension),
-}
 
 /// Any record, without its envelope. New records are added to [`Record`].
 pub(crate) enum OpenKind<'a> {
@@ -101,18 +95,18 @@ pub enum Reply {
 }
 
 impl Reply {
-    pub fn items(reply: CommandReply) -> Option<Vec<ItemResult<()>>> {
-        let Self::Items(items) = Self::inside(&reply)? else { return None };
+    pub fn items(reply: impl Into<OpenReply>) -> Option<Vec<ItemResult<()>>> {
+        let OpenReply::Extension(Self::Items(items)) = reply.into() else { return None };
         Some(items)
     }
 
-    pub fn acls(reply: CommandReply) -> Option<Vec<Vec<Acl>>> {
-        let Self::Acls(acls) = Self::inside(&reply)? else { return None };
+    pub fn acls(reply: impl Into<OpenReply>) -> Option<Vec<Vec<Acl>>> {
+        let OpenReply::Extension(Self::Acls(acls)) = reply.into() else { return None };
         Some(acls)
     }
 
-    pub fn token(reply: CommandReply) -> Option<DelegationToken> {
-        let Self::Token(token) = Self::inside(&reply)? else { return None };
+    pub fn token(reply: impl Into<OpenReply>) -> Option<DelegationToken> {
+        let OpenReply::Extension(Self::Token(token)) = reply.into() else { return None };
         Some(token)
     }
 }

@@ -1,10 +1,17 @@
 //! The released bytes of each extension. They were made without prost, and must never change.
 
 use super::*;
-use crate::command::{InitializeCluster, NewTopic, decode_outcome, encode_outcome};
+use crate::command::open::OpenCommand;
+use crate::command::{
+    Command, CommandError, CommandReply, InitializeCluster, NewTopic, decode_outcome,
+    encode_outcome,
+};
+use crate::decide::dispatch::decide_open;
+use crate::decide::{DecideContext, Policy};
+use crate::image::Image;
 use crate::record::{ConfigRecord, MetadataRecord};
 use headwater_security::acl::Fields;
-use headwater_types::{LeaderEpoch, PartitionIndex, TopicPartition, Uuid};
+use headwater_types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition, Uuid};
 use prost::Message as _;
 
 const ID: Uuid = Uuid([1; 16]);
@@ -12,6 +19,22 @@ const SOURCE_ID: Uuid = Uuid([2; 16]);
 
 fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
+}
+
+/// Also checks that the released type has the same bytes, and converts both ways.
+fn decode_command(bytes: &[u8]) -> OpenCommand {
+    let command = OpenCommand::decode(bytes).unwrap();
+    assert_eq!(OpenCommand::from(Command::decode(bytes).unwrap()), command);
+    assert_eq!(Command::from(command.clone()).encode(), bytes);
+    command
+}
+
+/// Like `decode_command`, for a reply.
+fn decode_reply(bytes: &[u8]) -> OpenReply {
+    let reply = OpenReply::decode_outcome(bytes).unwrap().unwrap();
+    assert_eq!(OpenReply::from(decode_outcome(bytes).unwrap().unwrap()), reply);
+    assert_eq!(encode_outcome(&Ok(CommandReply::from(reply.clone()))), bytes);
+    reply
 }
 
 fn acl() -> Acl {
@@ -152,13 +175,10 @@ fn commands_keep_their_bytes() {
             "c2022a52281a260a01741210010101010101010101010101010101011802200328053201013a060a016b120176",
         ),
     ] {
-        let bytes = Command::from(extension.clone()).encode();
-        assert_eq!(hex(&bytes), expected, "{extension:?}");
-        let command = Command::decode(&bytes).unwrap();
-        let Ok(OpenCommand::Extension(read)) = OpenCommand::read(&command) else {
-            panic!("{command:?}")
-        };
-        assert_eq!(read, extension);
+        let command = OpenCommand::from(extension);
+        let bytes = command.encode();
+        assert_eq!(hex(&bytes), expected, "{command:?}");
+        assert_eq!(decode_command(&bytes), command);
     }
 }
 
@@ -172,9 +192,10 @@ fn replies_keep_their_bytes() {
         ),
         (Reply::Token(token()), "c202141a120a016912016f1a0171220172280130023803"),
     ] {
-        let bytes = encode_outcome(&Ok(CommandReply::from(reply.clone())));
+        let reply = OpenReply::Extension(reply);
+        let bytes = OpenReply::encode_outcome(&Ok(reply.clone()));
         assert_eq!(hex(&bytes), expected, "{reply:?}");
-        assert_eq!(Reply::inside(&decode_outcome(&bytes).unwrap().unwrap()), Some(reply));
+        assert_eq!(decode_reply(&bytes), reply);
     }
 }
 
@@ -241,7 +262,7 @@ fn records_keep_their_bytes() {
 fn a_real_cluster_id_and_a_real_config_are_plain() {
     let initialize = InitializeCluster { cluster_id: "extension".into(), features: Vec::new() };
     let command = Command::InitializeCluster(initialize);
-    assert!(matches!(OpenCommand::read(&command), Ok(OpenCommand::Plain(_))));
+    assert!(matches!(OpenCommand::from(command), OpenCommand::Plain(_)));
 
     let Kind::Config(wrapped) = Record::Acl(acl()).wrap() else { panic!("no config") };
     let config = Kind::Config(ConfigRecord { topic_id: None, ..wrapped });
@@ -252,7 +273,21 @@ fn a_real_cluster_id_and_a_real_config_are_plain() {
 fn a_command_of_a_newer_version_is_passed_on_but_not_read() {
     // The extension has only field 1000.
     let bytes = b"\xc2\x02\x03\xc2\x3e\x00";
-    let command = Command::decode(bytes).unwrap();
+    let command = decode_command(bytes);
     assert_eq!(command.encode(), bytes);
-    assert!(OpenCommand::read(&command).is_err());
+    assert_eq!(format!("{command:?}"), r#"Unreadable(Invalid("kind"))"#, "the bytes may be secret");
+
+    let (mut ids, policy) = (|| [1; 16], Policy::free());
+    let context = &mut DecideContext::new(0, &mut ids, &policy);
+    let error = decide_open(&Image::default(), command, context).unwrap_err();
+    let text = "a command or its outcome has no valid kind";
+    assert_eq!(error, CommandError::new(ErrorCode::UnsupportedVersion, text));
+}
+
+#[test]
+fn a_reply_of_a_newer_version_is_passed_on_but_not_read() {
+    let bytes = b"\xc2\x02\x03\xc2\x3e\x00";
+    let reply = decode_reply(bytes);
+    assert_eq!(Reply::items(reply.clone()), None);
+    assert_eq!(OpenReply::encode_outcome(&Ok(reply)), bytes);
 }

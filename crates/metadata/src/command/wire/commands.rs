@@ -1,4 +1,4 @@
-//! The commands.
+//! The plain commands.
 
 use super::{Wire, WireError, message, narrow, read_all, required, write_all};
 use crate::command::{
@@ -9,7 +9,6 @@ use crate::command::{
     PartitionAlteration, ReassignPartitions, Reassignment, RegisterBroker, ReplicaDirectory,
     ResourceChanges, TopicRef, UpdateFeatures, UpgradeType,
 };
-use crate::extension::envelope;
 use crate::image::{ConfigResource, ConfigResourceKind, Endpoint, FeatureRange, SecurityProtocol};
 use headwater_types::{BrokerId, LeaderEpoch, PartitionIndex, ProducerId, TopicPartition, Uuid};
 use message::command::Kind;
@@ -19,10 +18,7 @@ impl Wire for Command {
 
     fn write(&self) -> message::Command {
         let kind = match self {
-            Self::InitializeCluster(command) => match envelope::open(&command.cluster_id) {
-                Some(bytes) => Kind::Extension(bytes),
-                None => Kind::InitializeCluster(command.write()),
-            },
+            Self::InitializeCluster(command) => Kind::InitializeCluster(command.write()),
             Self::RegisterBroker(command) => Kind::RegisterBroker(command.write()),
             Self::RegisterBrokerAfter { registration, replaced_epoch } => {
                 Kind::RegisterBroker(message::RegisterBroker {
@@ -68,7 +64,8 @@ impl Wire for Command {
     fn read(message: message::Command) -> Result<Self, WireError> {
         Ok(match message.kind.ok_or(WireError::Invalid("kind"))? {
             Kind::InitializeCluster(command) => Self::InitializeCluster(Wire::read(command)?),
-            Kind::Extension(bytes) => envelope::command(&bytes),
+            // `OpenCommand::decode` reads extensions.
+            Kind::Extension(_) => return Err(WireError::Invalid("kind")),
             Kind::RegisterBroker(command) => match command.replaced_epoch {
                 None => Self::RegisterBroker(Wire::read(command)?),
                 Some(replaced_epoch) => {

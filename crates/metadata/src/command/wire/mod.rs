@@ -12,10 +12,13 @@ mod quorum;
 mod tests;
 mod tiers;
 
-use super::{Command, CommandError, CommandReply};
+use super::open::{OpenCommand, OpenOutcome, OpenReply, UnreadableExtension};
+use super::{Command, CommandError};
 use crate::generated::command as message;
 use headwater_types::{BrokerId, PartitionIndex, TopicPartition, Uuid};
-use prost::Message as _;
+use message::command::Kind as CommandKind;
+use message::outcome::Kind as OutcomeKind;
+use prost::Message;
 
 /// The bytes are not a command or outcome that this version can read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -28,34 +31,70 @@ pub enum WireError {
     Invalid(&'static str),
 }
 
-impl Command {
+impl OpenCommand {
     /// The command as bytes.
     pub fn encode(&self) -> Vec<u8> {
-        self.write().encode_to_vec()
+        let extension = |bytes| message::Command { kind: Some(CommandKind::Extension(bytes)) };
+        let message = match self {
+            Self::Plain(command) => command.write(),
+            Self::Extension(command) => extension(encode(command)),
+            Self::Unreadable(command) => extension(command.bytes.clone()),
+        };
+        message.encode_to_vec()
     }
 
     /// Reads a command.
     ///
     /// # Errors
     ///
-    /// The bytes are not a command that this version can read.
+    /// The bytes are not a command. An unknown extension is not an error, but [`OpenCommand::Unreadable`].
     pub fn decode(bytes: &[u8]) -> Result<Self, WireError> {
-        Self::read(message::Command::decode(bytes)?)
+        let message = message::Command::decode(bytes)?;
+        match message.kind {
+            Some(CommandKind::Extension(bytes)) => Ok(Self::decode_extension(bytes)),
+            _ => Command::read(message).map(Self::Plain),
+        }
+    }
+
+    pub(crate) fn decode_extension(bytes: Vec<u8>) -> Self {
+        match decode(&bytes) {
+            Ok(extension) => Self::Extension(extension),
+            Err(error) => Self::Unreadable(UnreadableExtension { bytes, error }),
+        }
     }
 }
 
-/// The outcome of a command as bytes.
-pub fn encode_outcome(outcome: &Result<CommandReply, CommandError>) -> Vec<u8> {
-    outcome.write().encode_to_vec()
-}
+impl OpenReply {
+    /// The outcome of a command as bytes.
+    pub fn encode_outcome(outcome: &OpenOutcome) -> Vec<u8> {
+        let kind = match outcome {
+            Ok(Self::Plain(reply)) => reply.write(),
+            Ok(Self::Extension(reply)) => OutcomeKind::Extension(encode(reply)),
+            Ok(Self::Unreadable(reply)) => OutcomeKind::Extension(reply.bytes.clone()),
+            Err(error) => OutcomeKind::Error(error.write()),
+        };
+        message::Outcome { kind: Some(kind) }.encode_to_vec()
+    }
 
-/// Reads the outcome of a command.
-///
-/// # Errors
-///
-/// The bytes are not an outcome that this version can read. The command's result is then unknown.
-pub fn decode_outcome(bytes: &[u8]) -> Result<Result<CommandReply, CommandError>, WireError> {
-    Result::read(message::Outcome::decode(bytes)?)
+    /// Reads the outcome of a command.
+    ///
+    /// # Errors
+    ///
+    /// The bytes are not an outcome that this version can read. The command's result is then unknown.
+    pub fn decode_outcome(bytes: &[u8]) -> Result<OpenOutcome, WireError> {
+        Ok(match message::Outcome::decode(bytes)?.kind {
+            Some(OutcomeKind::Error(error)) => Err(CommandError::read(error)?),
+            Some(OutcomeKind::Extension(bytes)) => Ok(Self::decode_extension(bytes)),
+            kind => Ok(Self::Plain(required(kind, "kind")?)),
+        })
+    }
+
+    pub(crate) fn decode_extension(bytes: Vec<u8>) -> Self {
+        match decode(&bytes) {
+            Ok(reply) => Self::Extension(reply),
+            Err(error) => Self::Unreadable(UnreadableExtension { bytes, error }),
+        }
+    }
 }
 
 /// A type and the message that carries it.
@@ -64,6 +103,14 @@ pub(crate) trait Wire: Sized {
 
     fn write(&self) -> Self::Message;
     fn read(message: Self::Message) -> Result<Self, WireError>;
+}
+
+pub(crate) fn encode<T: Wire<Message: Message>>(value: &T) -> Vec<u8> {
+    value.write().encode_to_vec()
+}
+
+pub(crate) fn decode<T: Wire<Message: Message + Default>>(bytes: &[u8]) -> Result<T, WireError> {
+    T::read(Message::decode(bytes)?)
 }
 
 fn write_all<T: Wire>(all: &[T]) -> Vec<T::Message> {

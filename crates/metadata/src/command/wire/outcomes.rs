@@ -1,81 +1,73 @@
-//! The outcomes of commands.
+//! The replies to plain commands, and errors.
 
 use super::{Wire, WireError, message, narrow, read_all, required, write_all};
 use crate::command::{
     AlteredPartition, CommandError, CommandReply, CreatedTopic, DeletedTopic, ItemResult,
 };
-use crate::extension::envelope;
 use crate::image::ConfigResource;
 use headwater_types::{BrokerId, ErrorCode, LeaderEpoch, ProducerId, TopicPartition, Uuid};
 use message::outcome::Kind;
 
-impl Wire for Result<CommandReply, CommandError> {
-    type Message = message::Outcome;
+impl Wire for CommandReply {
+    type Message = Kind;
 
-    fn write(&self) -> message::Outcome {
-        let kind = match self {
-            Err(error) => Kind::Error(error.write()),
-            Ok(CommandReply::Done) => Kind::Done(message::Done {}),
-            Ok(CommandReply::ClusterInitialized { cluster_id }) => envelope::open(cluster_id)
-                .map_or_else(|| Kind::ClusterInitialized(cluster_id.clone()), Kind::Extension),
-            Ok(CommandReply::Quorum(quorum)) => Kind::Quorum(quorum.write()),
-            Ok(CommandReply::BrokerRegistered { epoch }) => Kind::BrokerRegistered(*epoch),
-            Ok(CommandReply::TopicsCreated(topics)) => {
+    fn write(&self) -> Kind {
+        match self {
+            Self::Done => Kind::Done(message::Done {}),
+            Self::ClusterInitialized { cluster_id } => Kind::ClusterInitialized(cluster_id.clone()),
+            Self::Quorum(quorum) => Kind::Quorum(quorum.write()),
+            Self::BrokerRegistered { epoch } => Kind::BrokerRegistered(*epoch),
+            Self::TopicsCreated(topics) => {
                 Kind::TopicsCreated(message::TopicsCreated { topics: write_all(topics) })
             }
-            Ok(CommandReply::TopicsDeleted(topics)) => {
+            Self::TopicsDeleted(topics) => {
                 Kind::TopicsDeleted(message::TopicsDeleted { topics: write_all(topics) })
             }
-            Ok(CommandReply::PartitionsCreated(items)) => {
+            Self::PartitionsCreated(items) => {
                 Kind::PartitionsCreated(message::Items { items: write_all(items) })
             }
-            Ok(CommandReply::PartitionsReassigned(items)) => {
+            Self::PartitionsReassigned(items) => {
                 Kind::PartitionsReassigned(message::Items { items: write_all(items) })
             }
-            Ok(CommandReply::ConfigsAltered(resources)) => {
+            Self::ConfigsAltered(resources) => {
                 Kind::ConfigsAltered(message::ConfigsAltered { resources: write_all(resources) })
             }
-            Ok(CommandReply::ProducerIds { first, count }) => {
+            Self::ProducerIds { first, count } => {
                 Kind::ProducerIds(message::ProducerIds { first: first.0, count: *count })
             }
-            Ok(CommandReply::PartitionsAltered(partitions)) => {
+            Self::PartitionsAltered(partitions) => {
                 let partitions = write_all(partitions);
                 Kind::PartitionsAltered(message::PartitionsAltered { partitions })
             }
-            Ok(CommandReply::ReplicasAssigned(items)) => {
+            Self::ReplicasAssigned(items) => {
                 Kind::ReplicasAssigned(message::PartitionItems { items: write_all(items) })
             }
-            Ok(CommandReply::LeadersElected(items)) => {
+            Self::LeadersElected(items) => {
                 Kind::LeadersElected(message::PartitionItems { items: write_all(items) })
             }
-        };
-        message::Outcome { kind: Some(kind) }
+        }
     }
 
-    fn read(message: message::Outcome) -> Result<Self, WireError> {
-        Ok(Ok(match message.kind.ok_or(WireError::Invalid("kind"))? {
-            Kind::Error(error) => return Ok(Err(CommandError::read(error)?)),
-            Kind::Done(_) => CommandReply::Done,
-            Kind::ClusterInitialized(cluster_id) => CommandReply::ClusterInitialized { cluster_id },
-            Kind::Extension(bytes) => envelope::reply(&bytes),
-            Kind::Quorum(quorum) => CommandReply::Quorum(Wire::read(quorum)?),
-            Kind::BrokerRegistered(epoch) => CommandReply::BrokerRegistered { epoch },
-            Kind::TopicsCreated(all) => CommandReply::TopicsCreated(read_all(all.topics)?),
-            Kind::TopicsDeleted(all) => CommandReply::TopicsDeleted(read_all(all.topics)?),
-            Kind::PartitionsCreated(all) => CommandReply::PartitionsCreated(read_all(all.items)?),
-            Kind::PartitionsReassigned(all) => {
-                CommandReply::PartitionsReassigned(read_all(all.items)?)
-            }
-            Kind::ConfigsAltered(all) => CommandReply::ConfigsAltered(read_all(all.resources)?),
+    fn read(message: Kind) -> Result<Self, WireError> {
+        Ok(match message {
+            // `OpenReply::decode_outcome` reads these.
+            Kind::Error(_) | Kind::Extension(_) => return Err(WireError::Invalid("kind")),
+            Kind::Done(_) => Self::Done,
+            Kind::ClusterInitialized(cluster_id) => Self::ClusterInitialized { cluster_id },
+            Kind::Quorum(quorum) => Self::Quorum(Wire::read(quorum)?),
+            Kind::BrokerRegistered(epoch) => Self::BrokerRegistered { epoch },
+            Kind::TopicsCreated(all) => Self::TopicsCreated(read_all(all.topics)?),
+            Kind::TopicsDeleted(all) => Self::TopicsDeleted(read_all(all.topics)?),
+            Kind::PartitionsCreated(all) => Self::PartitionsCreated(read_all(all.items)?),
+            Kind::PartitionsReassigned(all) => Self::PartitionsReassigned(read_all(all.items)?),
+            Kind::ConfigsAltered(all) => Self::ConfigsAltered(read_all(all.resources)?),
             Kind::ProducerIds(message::ProducerIds { first, count }) => {
-                CommandReply::ProducerIds { first: ProducerId(first), count }
+                Self::ProducerIds { first: ProducerId(first), count }
             }
-            Kind::PartitionsAltered(all) => {
-                CommandReply::PartitionsAltered(read_all(all.partitions)?)
-            }
-            Kind::ReplicasAssigned(all) => CommandReply::ReplicasAssigned(read_all(all.items)?),
-            Kind::LeadersElected(all) => CommandReply::LeadersElected(read_all(all.items)?),
-        }))
+            Kind::PartitionsAltered(all) => Self::PartitionsAltered(read_all(all.partitions)?),
+            Kind::ReplicasAssigned(all) => Self::ReplicasAssigned(read_all(all.items)?),
+            Kind::LeadersElected(all) => Self::LeadersElected(read_all(all.items)?),
+        })
     }
 }
 

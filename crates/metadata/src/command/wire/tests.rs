@@ -3,12 +3,13 @@
 use super::*;
 use crate::command::{
     AdoptTopic, AdoptedPartition, AllocateProducerIds, AlterConfigs, AlterPartition,
-    AlteredPartition, AssignReplicasToDirs, BrokerStateChange, ChangeBrokerState, ConfigChange,
-    ConfigOp, CreatePartitions, CreateTopics, CreatedTopic, DeleteTopics, DeletedTopic,
-    ElectLeaders, ElectionType, FeatureUpdate, IncrementalAlterConfigs, InitializeCluster,
-    LoseDirectories, MemberProgress, MorePartitions, NewTopic, PartitionAlteration, QuorumProgress,
-    ReassignPartitions, Reassignment, RegisterBroker, ReplicaDirectory, ResourceChanges, TopicRef,
-    UpdateFeatures, UpgradeType, VoterKey,
+    AlteredPartition, AssignReplicasToDirs, BrokerStateChange, ChangeBrokerState, CommandReply,
+    ConfigChange, ConfigOp, CreatePartitions, CreateTopics, CreatedTopic, DeleteTopics,
+    DeletedTopic, ElectLeaders, ElectionType, FeatureUpdate, IncrementalAlterConfigs,
+    InitializeCluster, LoseDirectories, MemberProgress, MorePartitions, NewTopic,
+    PartitionAlteration, QuorumProgress, ReassignPartitions, Reassignment, RegisterBroker,
+    ReplicaDirectory, ResourceChanges, TopicRef, UpdateFeatures, UpgradeType, VoterKey,
+    decode_outcome, encode_outcome,
 };
 use crate::image::{ConfigResource, Endpoint, FeatureRange, SecurityProtocol};
 use headwater_types::{EndOffset, ErrorCode, LeaderEpoch, ProducerId};
@@ -222,6 +223,7 @@ fn every_command_round_trips() {
     for command in commands() {
         let bytes = command.encode();
         assert_eq!(Command::decode(&bytes).as_ref(), Ok(&command));
+        assert_eq!(OpenCommand::Plain(command).encode(), bytes);
         // A truncated message may decode as another command or fail, but must never panic.
         (0..bytes.len()).for_each(|end| drop(Command::decode(&bytes[..end])));
     }

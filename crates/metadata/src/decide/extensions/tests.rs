@@ -1,13 +1,12 @@
 //! These tests encode and decode each command, and round-trip each image through a snapshot.
 
 use super::*;
-use crate::command::{
-    Command, CommandReply, InitializeCluster, RegisterBroker, decode_outcome, encode_outcome,
-};
+use crate::command::{Command, InitializeCluster, RegisterBroker};
 use crate::decide::Policy;
 use crate::decide::tests::{World, broker};
-use crate::extension::{QuotaChange, QuotaEntity, QuotaKey, describe_if_secret, envelope};
+use crate::extension::{QuotaChange, QuotaEntity, QuotaKey, describe_if_secret};
 use crate::image::{ApplyError, FeatureRange, apply};
+use crate::internal::{OpenCommand, OpenOutcome, OpenReply, decide_open};
 use crate::record::{ConfigRecord, FeatureLevelRecord, Kind, MetadataEntry};
 use crate::version;
 use headwater_security::acl::Fields;
@@ -15,17 +14,16 @@ use headwater_security::sasl::{ScramCredential, ScramHash};
 use proptest::prelude::*;
 use prost::Message as _;
 
-fn run(image: &mut Image, now_ms: i64, extension: Extension) -> ItemResult<CommandReply> {
-    let command = Command::decode(&Command::from(extension).encode()).unwrap();
+fn run(image: &mut Image, now_ms: i64, extension: Extension) -> OpenOutcome {
+    let command = OpenCommand::decode(&OpenCommand::from(extension).encode()).unwrap();
     let (mut ids, policy) = (|| [now_ms as u8; 16], Policy::free());
-    let decision =
-        crate::decide::decide(image, &command, &mut DecideContext::new(now_ms, &mut ids, &policy))?;
+    let decision = decide_open(image, command, &mut DecideContext::new(now_ms, &mut ids, &policy))?;
     *image =
         decision.records.iter().try_fold(image.clone(), |image, one| apply(&image, one)).unwrap();
     let loaded = image.to_records().try_fold(Image::default(), |image, one| apply(&image, &one));
     assert_eq!(loaded.unwrap(), *image);
     assert_eq!(image.config_resources().count(), 0, "DescribeConfigs shows none of it");
-    decode_outcome(&encode_outcome(&Ok(decision.reply))).unwrap()
+    OpenReply::decode_outcome(&OpenReply::encode_outcome(&Ok(decision.reply))).unwrap()
 }
 
 fn codes(image: &mut Image, extension: Extension) -> Vec<i16> {
@@ -138,6 +136,7 @@ fn no_debug_and_no_dump_shows_a_key() {
     let entry = MetadataEntry { records, continues: false };
     let stored = Record::Scram(change).stored_value();
     for shown in [
+        format!("{:?}", OpenCommand::from(extension.clone())),
         format!("{:?}", Command::from(extension)),
         format!("{image:?}"),
         format!("{entry:?}"),
@@ -218,7 +217,7 @@ proptest! {
     fn arbitrary_bytes_are_decided_or_rejected(kind in 1..10u8, body in proptest::collection::vec(0..40u8, 0..8)) {
         let bytes = [&[kind << 3 | 2, body.len() as u8], &body[..]].concat();
         let mut world = World::default();
-        let _ = world.run(envelope::command(&bytes));
+        let _ = world.run(OpenCommand::decode_extension(bytes).into());
         prop_assert_eq!(world.image.cluster_id(), None);
     }
 }

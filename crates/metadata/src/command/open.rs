@@ -1,0 +1,58 @@
+//! The commands and replies that travel between a request handler and the active controller.
+
+use super::{Command, CommandError, CommandReply, WireError};
+use crate::extension::{Extension, Reply};
+use std::fmt;
+
+/// Any command. New commands are added to [`Extension`], because [`Command`] cannot get variants.
+#[derive(Clone, Debug, PartialEq)]
+pub enum OpenCommand {
+    /// Each variant means what its name says. Convert a user's command with `From`, because it may carry an extension.
+    Plain(Command),
+    /// A command of `headwater.version` 3 or later.
+    Extension(Extension),
+    /// A node forwards it unchanged, and the active controller rejects it.
+    Unreadable(UnreadableExtension),
+}
+
+/// The reply to an [`OpenCommand`].
+#[derive(Clone, Debug, PartialEq)]
+pub enum OpenReply {
+    /// The reply to a plain command.
+    Plain(CommandReply),
+    /// The reply to an extension.
+    Extension(Reply),
+    /// The command succeeded, but this version cannot read its reply.
+    Unreadable(UnreadableExtension),
+}
+
+/// The reply to a command, or the reason why the whole command was rejected.
+pub type OpenOutcome = Result<OpenReply, CommandError>;
+
+/// An extension or its reply that this version cannot decode. A newer version may have written it.
+#[derive(Clone, PartialEq)]
+pub struct UnreadableExtension {
+    pub(crate) bytes: Vec<u8>,
+    pub(crate) error: WireError,
+}
+
+impl From<Extension> for OpenCommand {
+    fn from(extension: Extension) -> Self {
+        Self::Extension(extension)
+    }
+}
+
+impl OpenReply {
+    /// Returns the reply to an [`OpenCommand::Plain`].
+    pub fn into_plain(self) -> Option<CommandReply> {
+        let Self::Plain(reply) = self else { return None };
+        Some(reply)
+    }
+}
+
+/// Omits the bytes, because they may hold a secret.
+impl fmt::Debug for UnreadableExtension {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.error.fmt(f)
+    }
+}

@@ -1,0 +1,34 @@
+//! The released form of `decide_open`.
+
+use crate::command::{Command, CommandError, CommandReply};
+use crate::decide::DecideContext;
+use crate::decide::dispatch::{OpenDecision, decide_open};
+use crate::image::{Image, ImageBuilder};
+use crate::record::MetadataRecord;
+
+/// The result of deciding a command.
+#[derive(Clone, Debug)]
+pub struct Decision {
+    /// The records to commit as one entry of the metadata log. Empty if nothing changes.
+    pub records: Vec<MetadataRecord>,
+    /// To be given to the caller once the records are committed.
+    pub reply: CommandReply,
+    /// The image with the records applied, at the old position. The next command is decided
+    /// against it, even before the records are committed.
+    pub after: ImageBuilder,
+}
+
+/// Decides a command.
+///
+/// # Errors
+///
+/// The whole command is rejected. The failure of a single item appears in the reply instead.
+pub fn decide(
+    image: &Image,
+    command: &Command,
+    context: &mut DecideContext<'_>,
+) -> Result<Decision, CommandError> {
+    let OpenDecision { records, reply, after } =
+        decide_open(image, command.clone().into(), context)?;
+    Ok(Decision { records, reply: reply.into(), after })
+}

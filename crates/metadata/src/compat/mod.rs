@@ -1,0 +1,4 @@
+//! Released types and functions that the broker no longer uses. They only convert to and from the internal ones.
+
+pub(crate) mod commands;
+pub(crate) mod decide;
