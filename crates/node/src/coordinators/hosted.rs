@@ -435,7 +435,9 @@ impl<K: Kind> Hosted<K> {
                 };
                 partition.append_transactional(self.epoch, batch, min_in_sync, step.now, step.out)
             }
-            None => partition.append_in(self.epoch, vec![batch], min_in_sync, step.now, step.out),
+            None => {
+                partition.append_in_epoch(self.epoch, vec![batch], min_in_sync, step.now, step.out)
+            }
         };
         appended.map(|appended| EndOffset::after(appended.last)).map_err(WriteError::Partition)
     }

@@ -155,8 +155,9 @@ impl Partition {
             let write = |log: &mut Log, epoch| {
                 log.append_fetched(set, epoch, now.wall_ms).map_err(AppendError::from)
             };
-            let appended =
-                self.write_to(state, at.leader_epoch, write, None, now, out).map_err(retry)?;
+            let appended = self
+                .write_as_leader(state, at.leader_epoch, write, None, now, out)
+                .map_err(retry)?;
             state.counters.messages_in += appended.records;
             state.counters.bytes_in += appended.bytes as u64;
         }
@@ -230,7 +231,7 @@ impl Partition {
             let marker = EndTransactionMarker { commit: false, coordinator_epoch };
             let end = TransactionEnd { producer, epoch: open.epoch, marker, raises_epoch: false };
             let write = |log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms);
-            self.write_to(state, leader_epoch, write, None, now, out)?;
+            self.write_as_leader(state, leader_epoch, write, None, now, out)?;
             if let Some(first) = open.transaction_start {
                 self.facts.note_abort(MirrorAbort { replica: self.replica(), producer, first });
             }

@@ -344,14 +344,14 @@ impl Partition {
         now: Now,
         out: &mut Outbox,
     ) -> Result<Appended, PartitionError> {
-        self.append_in(LeaderEpoch::NONE, batches, min_in_sync, now, out)
+        self.append_in_epoch(LeaderEpoch::NONE, batches, min_in_sync, now, out)
     }
 
     /// Appends batches as the leader of an epoch, or of any with [`LeaderEpoch::NONE`].
     ///
     /// # Errors
     /// Nothing was appended.
-    pub(crate) fn append_in(
+    pub(crate) fn append_in_epoch(
         self: &Arc<Self>,
         epoch: LeaderEpoch,
         batches: Vec<ValidBatch>,
@@ -366,7 +366,7 @@ impl Partition {
             log.append_as_leader(batches, epoch, now.wall_ms, AppendOptions::default())
         };
         let appended = self.guard_sequences(&mut state, is_idempotent, |state| {
-            self.append_to(state, epoch, write, min_in_sync, now, out)
+            self.write_unless_mirrored(state, epoch, write, min_in_sync, now, out)
         });
         state.counters.produced(bytes, &appended);
         appended
@@ -380,8 +380,9 @@ impl Partition {
         }
     }
 
-    /// Appends for a client or a coordinator.
-    fn append_to(
+    /// Writes for a client or a coordinator. It creates the log if necessary, and rejects the write if only a mirror may
+    /// write to the topic.
+    fn write_unless_mirrored(
         self: &Arc<Self>,
         state: &mut State,
         epoch: LeaderEpoch,
@@ -397,11 +398,11 @@ impl Partition {
             Mirroring::ReadOnly => return Err(PartitionError::NotLeader),
             Mirroring::Stopped { .. } => self.finish_stop(state, now, out)?,
         }
-        self.write_to(state, epoch, write, min_in_sync, now, out)
+        self.write_as_leader(state, epoch, write, min_in_sync, now, out)
     }
 
-    /// Appends to an open log as its leader.
-    fn write_to(
+    /// Checks the leader epoch and the ISR, runs `write` on the open log, and notifies followers and waiting requests.
+    fn write_as_leader(
         self: &Arc<Self>,
         state: &mut State,
         epoch: LeaderEpoch,
@@ -527,7 +528,7 @@ impl Partition {
         serving.role.leader().into_iter().flat_map(Leader::counted).collect()
     }
 
-    /// The high watermark. `epoch` is as for [`Partition::append_in`].
+    /// The high watermark. `epoch` is as for [`Partition::append_in_epoch`].
     ///
     /// # Errors
     /// When this broker does not lead the partition in that epoch, or it is out of service.

@@ -83,7 +83,7 @@ impl Partition {
         Ok(Proof { epoch, verification: serving.log.begin_verification(id, producer.epoch) })
     }
 
-    /// Appends a batch of a transaction. `epoch` is as for [`Partition::append_in`].
+    /// Appends a batch of a transaction. `epoch` is as for [`Partition::append_in_epoch`].
     ///
     /// # Errors
     /// Nothing was appended.
@@ -104,13 +104,13 @@ impl Partition {
         let has_sequence = batch.origin == Origin::Client;
         let write = |log: &mut Log, epoch| batch.append_to(log, epoch, now);
         let appended = self.guard_sequences(state, has_sequence, |state| {
-            self.append_to(state, epoch, write, min_in_sync, now, out)
+            self.write_unless_mirrored(state, epoch, write, min_in_sync, now, out)
         });
         state.counters.produced(bytes, &appended);
         appended
     }
 
-    /// Appends a marker, as with acks=all. `epoch` is as for [`Partition::append_in`].
+    /// Appends a marker, as with acks=all. `epoch` is as for [`Partition::append_in_epoch`].
     ///
     /// # Errors
     /// Nothing was appended.
@@ -123,8 +123,14 @@ impl Partition {
     ) -> Result<Promise, PartitionError> {
         let min_in_sync = Some(self.min_in_sync());
         let write = |log: &mut Log, epoch| log.append_marker(end, epoch, now.wall_ms);
-        let appended =
-            self.append_to(&mut self.state.lock(), epoch, write, min_in_sync, now, out)?;
+        let appended = self.write_unless_mirrored(
+            &mut self.state.lock(),
+            epoch,
+            write,
+            min_in_sync,
+            now,
+            out,
+        )?;
         Ok(Promise::from(&appended))
     }
 
