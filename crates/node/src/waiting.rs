@@ -29,24 +29,47 @@ pub(crate) enum Condition {
 /// A partition, and the state that it has to reach.
 pub(crate) type Pending = (Arc<Partition>, Condition);
 
+/// The partitions on which a request is registered as a waiter.
+pub(crate) struct PartitionWait(Vec<Pending>);
+
+impl PartitionWait {
+    /// Registers the request. Returns `None` if it need not wait, or if too many requests are parked.
+    pub fn register(call: &mut Call<'_>, mut pending: Vec<Pending>) -> Option<Self> {
+        if pending.is_empty() {
+            return None;
+        }
+        let ticket = call.ticket()?;
+        pending.retain(|(partition, condition)| match condition {
+            Condition::Open => partition.wait_for_open(ticket, call.now, call.out),
+            _ => keeps_waiting(call, partition, *condition, ticket),
+        });
+        (!pending.is_empty()).then_some(Self(pending))
+    }
+
+    /// Returns whether each partition has met its condition or never will.
+    pub fn poll(&mut self, call: &mut Call<'_>, ticket: Ticket) -> bool {
+        self.0.retain(|(partition, condition)| keeps_waiting(call, partition, *condition, ticket));
+        self.0.is_empty()
+    }
+
+    /// Ends the wait. A second call does nothing, so it cannot remove a newer registration of the same ticket.
+    pub fn unregister(&mut self, ticket: Ticket) {
+        for (partition, _) in self.0.drain(..) {
+            partition.stop_waiting(ticket);
+        }
+    }
+}
+
 /// Calls `then` when each partition has met its condition or never will, or when `wait_ms` have passed.
 pub(crate) fn wait_for<T: 'static>(
     call: &mut Call<'_>,
-    mut pending: Vec<Pending>,
+    pending: Vec<Pending>,
     wait_ms: i64,
     then: impl FnOnce(&mut Call<'_>) -> Answer<T> + Send + 'static,
 ) -> Answer<T> {
-    let Some(ticket) = (!pending.is_empty()).then(|| call.ticket()).flatten() else {
-        return then(call);
-    };
-    pending.retain(|(partition, condition)| match condition {
-        Condition::Open => partition.wait_for_open(ticket, call.now, call.out),
-        _ => keeps_waiting(call, partition, *condition, ticket),
-    });
-    if pending.is_empty() {
-        return then(call);
-    }
-    Waiter { pending, then: Some(Box::new(|call, _| then(call))) }.park(call, wait_ms)
+    let Some(wait) = PartitionWait::register(call, pending) else { return then(call) };
+    Waiter { partitions: Some(wait), then: Some(Box::new(|call, _| then(call))) }
+        .park(call, wait_ms)
 }
 
 /// Runs `job` on an I/O thread, and calls `then` with its result, or with the reason why there is none.
@@ -63,7 +86,7 @@ pub(crate) fn after_job<R: Send + 'static, T: 'static>(
         };
         then(call, result.map(|result| *result))
     };
-    Waiter { pending: Vec::new(), then: Some(Box::new(then)) }.park(call, JOB_WAIT_MAX_MS)
+    Waiter { partitions: None, then: Some(Box::new(then)) }.park(call, JOB_WAIT_MAX_MS)
 }
 
 /// Whether a condition is still pending. If so, the partition wakes `ticket` when that may have changed.
@@ -88,8 +111,8 @@ fn keeps_waiting(
 type Then<T> = Box<dyn FnOnce(&mut Call<'_>, Wake) -> Answer<T> + Send>;
 
 struct Waiter<T> {
-    /// Empty if the request waits for a job.
-    pending: Vec<Pending>,
+    /// `None` if the request waits for a job.
+    partitions: Option<PartitionWait>,
     /// Taken when it is called.
     then: Option<Then<T>>,
 }
@@ -106,12 +129,10 @@ impl<T> Parked for Waiter<T> {
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<T> {
         let Some(ticket) = call.ticket() else { return Progress::Handled(Answer::Close) };
-        if !matches!(wake, Wake::Deadline | Wake::Job(_)) {
-            let waits_for_job = self.pending.is_empty();
-            self.pending.retain(|(one, condition)| keeps_waiting(call, one, *condition, ticket));
-            if waits_for_job || !self.pending.is_empty() {
-                return Progress::Waits;
-            }
+        let is_over = matches!(wake, Wake::Deadline | Wake::Job(_))
+            || self.partitions.as_mut().is_some_and(|wait| wait.poll(call, ticket));
+        if !is_over {
+            return Progress::Waits;
         }
         // Unregister first, because the rest of the handler may wait for the same partitions.
         self.retire(call.node, ticket);
@@ -119,8 +140,8 @@ impl<T> Parked for Waiter<T> {
     }
 
     fn retire(&mut self, _: &Node, ticket: Ticket) {
-        for (partition, _) in self.pending.drain(..) {
-            partition.stop_waiting(ticket);
+        if let Some(wait) = &mut self.partitions {
+            wait.unregister(ticket);
         }
     }
 }

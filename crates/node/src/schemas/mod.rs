@@ -1,6 +1,6 @@
 //! Schema validation: a topic may accept only records that name a schema of its subjects.
 //!
-//! `api/produce_schemas.rs` reads the ids of a request before anything is appended, and checks them in
+//! `api/produce/validate_schemas.rs` reads the ids of a request before anything is appended, and checks them in
 //! [`KnownSchemas`]. If an id is unknown, the request waits, and the node schedules [`Due::SchemaLookups`](crate::Due).
 //! The shell then takes the lookups, queries the registry, and returns the results. The broker parses no schema and no
 //! payload.

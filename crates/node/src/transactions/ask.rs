@@ -33,22 +33,28 @@ pub(crate) fn ask_each<T: 'static>(
     asked: Vec<(i32, Request)>,
     finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> Answer<T> + Send + 'static,
 ) -> Answer<T> {
+    let count = asked.len();
+    let Some(responses) = send_each(call, asked) else { return Answer::Close };
+    if responses.len() == count {
+        return finish(call, responses);
+    }
+    wait(responses, count, None, finish)
+}
+
+/// Sends requests to the coordinators of these partitions, and returns the responses that are ready at once. The others
+/// arrive as [`Wake::Transaction`]. Returns `None` if the connection must be closed.
+pub(super) fn send_each(call: &mut Call<'_>, asked: Vec<(i32, Request)>) -> Option<Vec<Response>> {
     // Another broker may coordinate by now.
     if call.node.is_left_behind() {
-        return Answer::Close;
+        return None;
     }
-    let Some(ticket) = call.ticket() else { return Answer::Close };
-    let count = asked.len();
+    let ticket = call.ticket()?;
     let ask = |(partition, request): (i32, Request)| match call.node.transactions.hosted(partition)
     {
         Ok(hosted) => hosted.ask(call, ticket, request, None),
         Err(error) => Some(request.refuse(error)),
     };
-    let responses: Vec<_> = asked.into_iter().filter_map(ask).collect();
-    if responses.len() == count {
-        return finish(call, responses);
-    }
-    wait(responses, count, None, finish)
+    Some(asked.into_iter().filter_map(ask).collect())
 }
 
 /// Parks a request until it has `count` responses, or until the deadline.

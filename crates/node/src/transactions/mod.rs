@@ -21,7 +21,9 @@ pub(crate) use blocked::BlockedPartitions;
 pub(crate) use figures::TransactionCounters;
 pub use figures::{Timed, TransactionFigures};
 pub(crate) use markers::{MarkerQueue, write_marker};
-pub(crate) use verification::{Verifications, verify};
+pub(crate) use verification::{
+    PendingVerification, Verification, Verifications, start_verification, verify,
+};
 
 use crate::context::RequestContext;
 use crate::coordinators::{Hosted, Kind, TRANSACTIONS_TOPIC};

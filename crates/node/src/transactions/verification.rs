@@ -4,17 +4,17 @@
 //! meanwhile.
 
 use super::ANSWER_BYTES_MAX;
-use super::ask::{change, outcome_of, wait};
+use super::ask::{outcome_of, send_each, wait};
 use crate::ask::{Ask, PeerConnection, PeerRequest};
 use crate::call::{Answer, Call};
-use crate::coordinators::{TRANSACTIONS_TOPIC, leader_of};
+use crate::coordinators::{TRANSACTIONS_TOPIC, leader_of, partition_in};
 use crate::outbox::{Effect, Outbox, Wake};
 use headwater_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
 };
 use headwater_protocol::wire::Str;
-use headwater_transaction::{Change, Partitions, Producer, Protocol, Response};
+use headwater_transaction::{Change, Partitions, Producer, Protocol, Request, Response};
 use headwater_types::{BrokerId, ErrorCode, Now, Ticket};
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, VecDeque};
@@ -30,11 +30,48 @@ const QUEUED_MAX: usize = 100_000;
 /// The maximum number of verifications in one request.
 const ASKED_AT_ONCE: usize = 1_000;
 
-/// Asks the coordinator of `id`, and calls `then` with the result. With `transaction.version` 2 the request also adds
+/// Asks the coordinator of `id`, unless `partitions` is empty. With `transaction.version` 2 the request also adds
 /// the partitions. Later requests of the connection wait meanwhile, so that sequence numbers stay in order.
 ///
 /// The errors are those of the newest AddPartitionsToTxn, except that a coordinator that cannot respond now always
 /// gives COORDINATOR_NOT_AVAILABLE.
+pub(crate) fn start_verification(
+    call: &mut Call<'_>,
+    id: &str,
+    (producer, protocol): (Producer, Protocol),
+    partitions: Partitions,
+) -> Verification {
+    if partitions.is_empty() {
+        return Verification::Done(Ok(()));
+    }
+    let pending = PendingVerification { began_ms: call.now.monotonic_ms, deadline_ms: None };
+    // A copy, because a slice would keep the records in memory.
+    let id = Str::from(id);
+    let Some(broker) = leader_of(&call.view.image, TRANSACTIONS_TOPIC, &id) else {
+        return Verification::Done(pending.finish(call, Err(ErrorCode::CoordinatorNotAvailable)));
+    };
+    if broker == call.node.me() {
+        let question = match protocol {
+            Protocol::First => Change::Verify { producer, partitions },
+            Protocol::Second => Change::Add { producer, partitions, protocol },
+        };
+        let partition = partition_in(&call.view.image, TRANSACTIONS_TOPIC, &id);
+        return match send_each(call, vec![(partition, Request::Change(id, question))]).as_deref() {
+            None => Verification::Close,
+            Some([]) => Verification::Pending(pending),
+            Some([response, ..]) => Verification::Done(pending.finish(call, response.producer())),
+        };
+    }
+    let Some(ticket) = call.ticket() else { return Verification::Close };
+    let until_ms = call.now.monotonic_ms.saturating_add(WAIT_MAX_MS);
+    let question = Question { ticket, until_ms, id, producer, protocol, partitions };
+    if !call.node.verifications.queue(broker, question, call.now, call.out) {
+        return Verification::Done(pending.finish(call, Err(ErrorCode::CoordinatorNotAvailable)));
+    }
+    Verification::Pending(PendingVerification { deadline_ms: Some(until_ms), ..pending })
+}
+
+/// Like [`start_verification`], but parks the request if necessary, and calls `then` with the result.
 pub(crate) fn verify<T: 'static>(
     call: &mut Call<'_>,
     id: &str,
@@ -42,35 +79,56 @@ pub(crate) fn verify<T: 'static>(
     partitions: Partitions,
     then: impl FnOnce(&mut Call<'_>, Result<(), ErrorCode>) -> Answer<T> + Send + 'static,
 ) -> Answer<T> {
-    if partitions.is_empty() {
-        return then(call, Ok(()));
+    match start_verification(call, id, (producer, protocol), partitions) {
+        Verification::Done(result) => then(call, result),
+        Verification::Pending(pending) => {
+            wait(Vec::new(), 1, pending.deadline_ms, move |call, responses| {
+                let result = pending.finish(call, outcome_of(&responses));
+                then(call, result)
+            })
+        }
+        Verification::Close => Answer::Close,
     }
-    let began_ms = call.now.monotonic_ms;
-    let then = move |call: &mut Call<'_>, outcome: Result<Producer, ErrorCode>| {
-        let counters = &call.node.transaction_counters;
-        counters.verifications.add(call.now.monotonic_ms.saturating_sub(began_ms));
-        counters.failed_verifications.fetch_add(outcome.is_err().into(), Relaxed);
-        then(call, outcome.map(drop).map_err(told_for))
-    };
-    // A copy, because a slice would keep the records in memory.
-    let id = Str::from(id);
-    let Some(broker) = leader_of(&call.view.image, TRANSACTIONS_TOPIC, &id) else {
-        return then(call, Err(ErrorCode::CoordinatorNotAvailable));
-    };
-    if broker == call.node.me() {
-        let question = match protocol {
-            Protocol::First => Change::Verify { producer, partitions },
-            Protocol::Second => Change::Add { producer, partitions, protocol },
+}
+
+/// The state of a verification that has just started.
+pub(crate) enum Verification {
+    Done(Result<(), ErrorCode>),
+    /// The request must be parked until the coordinator responds.
+    Pending(PendingVerification),
+    /// The connection must be closed.
+    Close,
+}
+
+/// A verification that waits for the coordinator's response.
+pub(crate) struct PendingVerification {
+    began_ms: u64,
+    /// `None` if the coordinator is on this broker, because it enforces its own deadline.
+    pub deadline_ms: Option<u64>,
+}
+
+impl PendingVerification {
+    /// Returns the result, if `wake` ends the verification.
+    pub fn poll(&self, call: &Call<'_>, wake: Wake) -> Option<Result<(), ErrorCode>> {
+        let outcome = match wake {
+            Wake::Transaction(response) => response.producer(),
+            Wake::Deadline => Err(ErrorCode::CoordinatorNotAvailable),
+            _ => return None,
         };
-        return change(call, id, question, then);
+        Some(self.finish(call, outcome))
     }
-    let Some(ticket) = call.ticket() else { return Answer::Close };
-    let until_ms = call.now.monotonic_ms.saturating_add(WAIT_MAX_MS);
-    let question = Question { ticket, until_ms, id, producer, protocol, partitions };
-    if !call.node.verifications.queue(broker, question, call.now, call.out) {
-        return then(call, Err(ErrorCode::CoordinatorNotAvailable));
+
+    /// Updates the metrics, and translates the coordinator's error.
+    fn finish(
+        &self,
+        call: &Call<'_>,
+        outcome: Result<Producer, ErrorCode>,
+    ) -> Result<(), ErrorCode> {
+        let counters = &call.node.transaction_counters;
+        counters.verifications.add(call.now.monotonic_ms.saturating_sub(self.began_ms));
+        counters.failed_verifications.fetch_add(outcome.is_err().into(), Relaxed);
+        outcome.map(drop).map_err(told_for)
     }
-    wait(Vec::new(), 1, Some(until_ms), |call, responses| then(call, outcome_of(&responses)))
 }
 
 fn told_for(error: ErrorCode) -> ErrorCode {

@@ -2,7 +2,8 @@
 //!
 //! A client that only claims to be a replica is rejected, and its reported offsets are ignored.
 
-use super::{Refused, WAIT_MAX_MS, partition_data, push};
+use super::WAIT_MAX_MS;
+use super::response::{Refused, partition_data, push};
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::error::code_of;

@@ -1,27 +1,23 @@
-//! The batches of a Produce for topics with schema validation. See [`crate::schemas`].
-//!
-//! They are validated before any batch of the request is appended. The connection's later requests wait meanwhile, so
-//! that sequence numbers stay in order.
+//! The second stage of a Produce: checks the schema ids of batches whose topics have schema validation, and waits for
+//! the registry if an id is unknown. See [`crate::schemas`].
 
-use super::produce::{Refused, held_partitions, one_batch};
-use super::produce_bounds::{DECOMPRESSED_BYTES_MAX, ProduceBounds, RECORD_ERRORS_MAX};
+use super::bounds::{DECOMPRESSED_BYTES_MAX, ProduceBounds, RECORD_ERRORS_MAX};
+use super::request::{held_partitions, one_batch};
+use super::response::Refused;
+use super::{Blocked, Produce, Wait};
 use crate::authorizer::{Operation, Resource};
-use crate::call::{Answer, Call};
-use crate::node::Node;
-use crate::outbox::Wake;
-use crate::parked::{Parked, Progress};
+use crate::call::Call;
 use crate::partition::Partition;
 use crate::schemas::{Question, RejectionReason, SchemaId, Since, Subjects, Verdict};
 use headwater_log::RecordProblem;
-use headwater_protocol::messages::produce::{
-    PartitionProduceData, ProduceRequest, ProduceResponse,
-};
+use headwater_protocol::messages::produce::{PartitionProduceData, ProduceRequest};
 use headwater_protocol::records::ValidBatch;
 use headwater_types::{ErrorCode, Ticket, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::ControlFlow::{self, Break, Continue};
 
 /// How long a request waits for the registry, in ms.
-const WAIT_MAX_MS: i64 = 5_000;
+pub(super) const REGISTRY_WAIT_MAX_MS: i64 = 5_000;
 
 /// The maximum number of distinct schema ids in the keys, or in the values, of one batch.
 const IDS_IN_BATCH_MAX: usize = 1_000;
@@ -34,6 +30,36 @@ const IDS_IN_REQUEST_MAX: usize = 100_000;
 const OPEN_QUESTIONS_MAX: usize = 8;
 
 const LIMIT_BYTES: usize = DECOMPRESSED_BYTES_MAX as usize;
+
+/// Reads the schema ids of the batches, and looks up those that the broker does not know.
+pub(super) fn start(call: &mut Call<'_>, produce: &mut Produce) -> ControlFlow<Blocked> {
+    if !produce.checks.validates_schemas {
+        return Continue(());
+    }
+    let since = call.node.known_schemas().since();
+    produce.checks.schemas = Validated::scan(call, &produce.request);
+    if produce.checks.schemas.judge(call, since) {
+        return Continue(());
+    }
+    let Some(ticket) = call.ticket() else { return Break(Blocked::Close) };
+    if !poll(call, produce, since, ticket) {
+        return Break(Blocked::On(Wait::SchemaRegistry(since)));
+    }
+    call.node.known_schemas().stop_waiting(ticket);
+    Continue(())
+}
+
+/// Returns whether all batches are decided.
+pub(super) fn poll(
+    call: &mut Call<'_>,
+    produce: &mut Produce,
+    since: Since,
+    ticket: Ticket,
+) -> bool {
+    // Register before checking, so that a lookup that ends in between still wakes the request.
+    call.node.known_schemas().wait(ticket);
+    produce.checks.schemas.judge(call, since)
+}
 
 /// The batches that were read for their schema ids.
 #[derive(Default)]
@@ -87,33 +113,9 @@ impl Ids {
     }
 }
 
-/// Checks the batches of topics with schema validation, and then calls `append`.
-pub(super) fn validate<F>(
-    call: &mut Call<'_>,
-    request: ProduceRequest,
-    append: F,
-) -> Answer<ProduceResponse>
-where
-    F: FnOnce(&mut Call<'_>, ProduceRequest, Validated) -> Answer<ProduceResponse> + Send + 'static,
-{
-    let since = call.node.known_schemas().since();
-    let mut validated = Validated::scan(call, &request);
-    if validated.judge(call, since) {
-        return append(call, request, validated);
-    }
-    let mut waiting = Waiting { since, rest: Some((request, validated, append)) };
-    match waiting.resume(call, Wake::Reached) {
-        Progress::Handled(answer) => answer,
-        _ => {
-            let deadline_ms = Some(call.now.deadline_after(WAIT_MAX_MS));
-            Answer::Later { parked: Box::new(waiting), deadline_ms }
-        }
-    }
-}
-
 impl Validated {
     fn scan(call: &Call<'_>, request: &ProduceRequest) -> Self {
-        let (bounds, mut batches, mut ids) = (ProduceBounds::new(), BTreeMap::new(), 0);
+        let (bounds, mut batches, mut ids) = (ProduceBounds::default(), BTreeMap::new(), 0);
         for (partition, data) in held_partitions(call, request) {
             if bounds.is_spent() || ids >= IDS_IN_REQUEST_MAX {
                 break;
@@ -282,38 +284,5 @@ impl Scanned {
             .iter()
             .any(is_unregistered)
             .then(|| format!("the {part}'s schema id {schema} is not registered under {subjects}"))
-    }
-}
-
-/// A request that waits for the registry.
-struct Waiting<F> {
-    since: Since,
-    /// Taken when the request resumes.
-    rest: Option<(ProduceRequest, Validated, F)>,
-}
-
-impl<F> Parked for Waiting<F>
-where
-    F: FnOnce(&mut Call<'_>, ProduceRequest, Validated) -> Answer<ProduceResponse> + Send + 'static,
-{
-    type Response = ProduceResponse;
-
-    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<ProduceResponse> {
-        let (Some(ticket), Some((request, mut validated, append))) =
-            (call.ticket(), self.rest.take())
-        else {
-            return Progress::Handled(Answer::Close);
-        };
-        call.node.known_schemas().wait(ticket);
-        if !validated.judge(call, self.since) && !matches!(wake, Wake::Deadline) {
-            self.rest = Some((request, validated, append));
-            return Progress::Waits;
-        }
-        self.retire(call.node, ticket);
-        Progress::Handled(append(call, request, validated))
-    }
-
-    fn retire(&mut self, node: &Node, ticket: Ticket) {
-        node.known_schemas().stop_waiting(ticket);
     }
 }

@@ -20,11 +20,13 @@ pub(super) struct ProduceBounds {
     record_errors_left: usize,
 }
 
-impl ProduceBounds {
-    pub fn new() -> Self {
+impl Default for ProduceBounds {
+    fn default() -> Self {
         Self { decompressed_before: decompressed_bytes(), record_errors_left: RECORD_ERRORS_MAX }
     }
+}
 
+impl ProduceBounds {
     /// Whether the batches so far have used all that one request may decompress.
     pub fn is_spent(&self) -> bool {
         decompressed_bytes().wrapping_sub(self.decompressed_before) >= DECOMPRESSED_BYTES_MAX

@@ -1,0 +1,121 @@
+//! One pass over the partitions of a consumer's fetch, within the byte limits of the response.
+
+use super::ConsumerFetch;
+use super::read_partition::{PartitionResult, find_partition, read_partition};
+use crate::call::Call;
+use crate::fetch_session::Wanted;
+use crate::partition::{Isolation, Partition, ReadRequest};
+use crate::waiting::{Condition, Pending};
+use std::sync::Arc;
+
+impl ConsumerFetch {
+    /// Reads all partitions.
+    pub(super) fn read(&self, call: &Call<'_>, cold: Cold) -> ReadPass {
+        self.read_with_cache(call, cold, std::iter::empty())
+    }
+
+    /// Reads the partitions that have no cached result. `cached` has an item for each entry of the plan: a still valid
+    /// result without records, or `None`.
+    pub(super) fn read_with_cache(
+        &self,
+        call: &Call<'_>,
+        cold: Cold,
+        mut cached: impl Iterator<Item = Option<PartitionResult>>,
+    ) -> ReadPass {
+        let results = Vec::with_capacity(self.wanted().len());
+        let mut pass = ReadPass { results, bytes: 0, urgent: false, needs_disk: Vec::new() };
+        let rack = self.rack.as_deref();
+        for wanted in self.wanted() {
+            if let Some(result) = cached.next().flatten() {
+                pass.results.push(result);
+                continue;
+            }
+            let request = self.limits.read_request(wanted, pass.bytes);
+            let ReadRequest { offset, bytes_max, .. } = request;
+            let result = match find_partition(call, &wanted.key) {
+                Ok(partition) if cold == Cold::Skip && partition.is_cold(offset, bytes_max) => {
+                    pass.needs_disk.push((partition, Condition::Warm(offset, bytes_max)));
+                    // This pass produces no response, but count the bytes so that the tasks do not read beyond the
+                    // fetch's limit.
+                    pass.bytes += bytes_max;
+                    continue;
+                }
+                Ok(partition) => {
+                    read_partition(call, partition, &request, rack, &mut pass.needs_disk)
+                }
+                Err(error) => PartitionResult::failed(None, error),
+            };
+            pass.bytes += result.bytes();
+            pass.urgent |= result.is_urgent();
+            pass.results.push(result);
+        }
+        pass
+    }
+}
+
+/// How a pass over the partitions treats data that was not read since its log was opened.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cold {
+    Skip,
+    Read,
+}
+
+/// The limits of the whole response.
+#[derive(Clone, Copy)]
+pub(super) struct Limits {
+    pub bytes_min: usize,
+    pub bytes_max: usize,
+    pub isolation: Isolation,
+}
+
+impl Limits {
+    /// The read of the next partition, if the response holds `used_bytes` of records so far.
+    fn read_request(&self, wanted: &Wanted, used_bytes: usize) -> ReadRequest {
+        let partition_bytes_max = usize::try_from(wanted.bytes_max).unwrap_or(0);
+        ReadRequest {
+            offset: wanted.offset,
+            bytes_max: partition_bytes_max.min(self.bytes_max.saturating_sub(used_bytes)),
+            // The first partition with data returns at least one batch, or a consumer whose limit is smaller than a
+            // batch would never make progress (KIP-74).
+            at_least_one: used_bytes == 0,
+            isolation: self.isolation,
+            current_epoch: wanted.current_leader_epoch,
+            last_fetched_epoch: wanted.last_fetched_epoch,
+        }
+    }
+}
+
+/// The results of one pass over the partitions, in the order of the plan.
+pub(super) struct ReadPass {
+    pub results: Vec<PartitionResult>,
+    pub bytes: usize,
+    /// Whether any result [is urgent](PartitionResult::is_urgent).
+    urgent: bool,
+    /// Partitions whose log is still to be opened, or whose cold data was skipped.
+    pub needs_disk: Vec<Pending>,
+}
+
+impl ReadPass {
+    pub fn answers_at_once(&self, limits: &Limits) -> bool {
+        self.urgent
+            || self.partitions().next().is_none()
+            || (self.bytes >= limits.bytes_min.min(limits.bytes_max) && !self.is_all_remote())
+    }
+
+    pub fn is_all_remote(&self) -> bool {
+        self.results.iter().all(|one| one.is_remote)
+    }
+
+    /// Keeps only the results without records, because the others hold files open. Remote results are dropped too,
+    /// because they can change while the high watermark stays.
+    pub fn into_empty(self) -> Vec<Option<PartitionResult>> {
+        let is_empty = |one: &PartitionResult| {
+            !one.is_remote && one.result.as_ref().is_ok_and(|read| read.records.bytes == 0)
+        };
+        self.results.into_iter().map(|one| Some(one).filter(is_empty)).collect()
+    }
+
+    fn partitions(&self) -> impl Iterator<Item = &Arc<Partition>> {
+        self.results.iter().filter_map(|one| one.partition.as_ref())
+    }
+}

@@ -1,0 +1,214 @@
+//! The fourth stage of a Produce: authorises each topic, and appends each batch that has passed all checks. It never
+//! waits.
+
+use super::Produce;
+use super::bounds::{DECOMPRESSED_BYTES_MAX, ProduceBounds};
+use super::request::{Acks, BY_ID_FROM, header_of, one_batch};
+use super::response::{Refused, appended_response, refused_response};
+use crate::authorizer::{Operation, Resource};
+use crate::call::Call;
+use crate::error::code_of;
+use crate::mirrors::read_only;
+use crate::partition::{Partition, PartitionError, Promise};
+use crate::topic_name::is_internal;
+use headwater_log::Appended;
+use headwater_metadata::extension::{MirrorState, MirrorTopic};
+use headwater_metadata::image::TopicImage;
+use headwater_protocol::messages::produce::{
+    PartitionProduceData, TopicProduceData, TopicProduceResponse,
+};
+use headwater_types::{ErrorCode, LeaderEpoch, PartitionIndex, TopicPartition};
+use std::sync::Arc;
+
+/// The client id with which Kafka's own tools write to internal topics.
+const ADMIN_CLIENT_ID: &str = "__admin_client";
+
+/// The outcome of a request's appends.
+pub(super) struct AppendResults {
+    /// The response for each partition. It changes later only if a commit fails.
+    pub topics: Vec<TopicProduceResponse>,
+    /// Empty unless the request has acks=all.
+    pub uncommitted: Vec<UncommittedBatch>,
+}
+
+/// An appended batch that must be committed before the response.
+pub(super) struct UncommittedBatch {
+    pub partition: Arc<Partition>,
+    pub promise: Promise,
+    /// The indexes of its topic and its partition in the response.
+    pub position: (usize, usize),
+}
+
+impl AppendResults {
+    pub fn has_error(&self) -> bool {
+        self.topics
+            .iter()
+            .flat_map(|topic| &topic.partition_responses)
+            .any(|partition| partition.error_code != ErrorCode::None.code())
+    }
+}
+
+/// Takes the batches out of the request, and appends them in the request's order.
+pub(super) fn append_all(call: &mut Call<'_>, produce: &mut Produce) -> AppendResults {
+    let topics = std::mem::take(&mut produce.request.topic_data);
+    let mut results =
+        AppendResults { topics: Vec::with_capacity(topics.len()), uncommitted: Vec::new() };
+    for topic in topics {
+        append_topic(call, produce, topic, &mut results);
+    }
+    results
+}
+
+fn append_topic(
+    call: &mut Call<'_>,
+    produce: &mut Produce,
+    data: TopicProduceData,
+    results: &mut AppendResults,
+) {
+    let by_id = call.api_version >= BY_ID_FROM;
+    let image = Arc::clone(&call.view.image);
+    let topic = if by_id { image.topic(data.topic_id) } else { image.topic_named(&data.name) };
+    let error = topic_error(call, produce.checks.request_error, by_id, &data.name, topic);
+    let topic_index = results.topics.len();
+    let mut responses = Vec::with_capacity(data.partition_data.len());
+    for partition_data in data.partition_data {
+        let index = partition_data.index;
+        let outcome = match (error, topic) {
+            (Some(error), _) => Err(Refused::from(error)),
+            (None, Some(topic)) => append_in_sequence(call, produce, topic, partition_data),
+            (None, None) => Err(Refused::from(ErrorCode::UnknownTopicOrPartition)),
+        };
+        match outcome {
+            Ok((partition, appended)) => {
+                if produce.acks == Some(Acks::All) {
+                    results.uncommitted.push(UncommittedBatch {
+                        promise: Promise::from(&appended),
+                        partition,
+                        position: (topic_index, responses.len()),
+                    });
+                }
+                responses.push(appended_response(index, &appended));
+            }
+            Err(refused) => responses.push(refused_response(index, refused)),
+        }
+    }
+    results.topics.push(TopicProduceResponse {
+        name: data.name,
+        topic_id: data.topic_id,
+        partition_responses: responses,
+        ..TopicProduceResponse::default()
+    });
+}
+
+/// The error that rejects all partitions of a topic, if any.
+fn topic_error(
+    call: &Call<'_>,
+    request_error: Option<ErrorCode>,
+    by_id: bool,
+    name: &str,
+    topic: Option<&Arc<TopicImage>>,
+) -> Option<ErrorCode> {
+    if request_error == Some(ErrorCode::TransactionalIdAuthorizationFailed) {
+        return request_error;
+    }
+    let Some(topic) = topic else {
+        return Some(match by_id {
+            true => ErrorCode::UnknownTopicId,
+            false if !call.allows(Operation::Write, Resource::Topic(name)) => {
+                ErrorCode::TopicAuthorizationFailed
+            }
+            false => ErrorCode::UnknownTopicOrPartition,
+        });
+    };
+    if !call.allows(Operation::Write, Resource::Topic(&topic.name)) {
+        return Some(ErrorCode::TopicAuthorizationFailed);
+    }
+    let is_closed =
+        is_internal(&topic.name) && call.context.client_id.as_deref() != Some(ADMIN_CLIENT_ID);
+    request_error.or_else(|| is_closed.then_some(ErrorCode::InvalidTopicException))
+}
+
+/// Appends a batch, unless it would overtake one that was just rejected: see [`crate::refused_batches`].
+fn append_in_sequence(
+    call: &mut Call<'_>,
+    produce: &mut Produce,
+    topic: &TopicImage,
+    data: PartitionProduceData,
+) -> Result<(Arc<Partition>, Appended), Refused> {
+    let Some(batch) = header_of(&data) else { return append_batch(call, produce, topic, data) };
+    let id = TopicPartition { topic: topic.id, partition: PartitionIndex(data.index) };
+    let refusals = &call.node.refused_batches;
+    let overtakes = refusals.follows_first(id, &batch)
+        && call.view.partitions.get(&id).is_some_and(|one| one.lacks_producer(batch.producer_id));
+    let outcome = match overtakes {
+        true => Err(ErrorCode::OutOfOrderSequenceNumber.into()),
+        false => append_batch(call, produce, topic, data),
+    };
+    outcome.map_err(|refused| match refusals.refuse(id, &batch, refused.error, call.now) {
+        error if error == refused.error => refused,
+        error => Refused::new(error, "a batch before this one was refused"),
+    })
+}
+
+/// Checks a partition's batch and appends it. The order of the checks is the precedence of their errors.
+fn append_batch(
+    call: &mut Call<'_>,
+    produce: &mut Produce,
+    topic: &TopicImage,
+    data: PartitionProduceData,
+) -> Result<(Arc<Partition>, Appended), Refused> {
+    let index = PartitionIndex(data.index);
+    let Some(partition) = call.view.partition(topic.id, data.index).map(Arc::clone) else {
+        return Err(match topic.partition(index) {
+            Some(_) => ErrorCode::NotLeaderOrFollower.into(),
+            None => ErrorCode::UnknownTopicOrPartition.into(),
+        });
+    };
+    if let Some(entry) = read_only(&call.view.image, &topic.name) {
+        return Err(refused_by_mirror(entry));
+    }
+    if produce.checks.bounds.is_spent() {
+        // Clients retry the batch after this error, and the new request has fresh limits.
+        let message = format!(
+            "the batches before it in this request decompress to {DECOMPRESSED_BYTES_MAX} bytes or more"
+        );
+        return Err(Refused::new(ErrorCode::RequestTimedOut, message));
+    }
+    let batch = match partition.validates_schemas() {
+        true => produce.checks.schemas.admit(call, &partition, &mut produce.checks.bounds)?,
+        false => one_batch(data.records, call.api_version)?,
+    };
+    let min_in_sync = (produce.acks == Some(Acks::All)).then(|| partition.min_in_sync());
+    let appended = if batch.header().attributes.is_transactional() {
+        let batch = produce.checks.transaction.admit(partition.id(), batch, call.api_version)?;
+        partition.append_transactional(LeaderEpoch::NONE, batch, min_in_sync, call.now, call.out)
+    } else {
+        partition.append(vec![batch], min_in_sync, call.now, call.out)
+    };
+    match appended {
+        Ok(appended) => Ok((partition, appended)),
+        Err(error) => Err(refused_append(&error, &mut produce.checks.bounds)),
+    }
+}
+
+/// During a cut-over the error is retriable, because the topic takes writes soon.
+fn refused_by_mirror(MirrorTopic { name, mirror, state, .. }: &MirrorTopic) -> Refused {
+    let error = match state {
+        MirrorState::Stopping => ErrorCode::NotEnoughReplicas,
+        _ => ErrorCode::PolicyViolation,
+    };
+    let message = format!(
+        "topic {name} is a read-only copy of mirror {mirror} until `headwater mirror stop {mirror}` has finished"
+    );
+    Refused::new(error, message)
+}
+
+fn refused_append(error: &PartitionError, bounds: &mut ProduceBounds) -> Refused {
+    let (message, record_errors) = match error {
+        PartitionError::Append(append) => {
+            (Some(append.to_string()), bounds.record_errors(append.record_problems()))
+        }
+        _ => (None, Vec::new()),
+    };
+    Refused { message, record_errors, ..code_of(error).into() }
+}

@@ -1,0 +1,159 @@
+//! Produce: appends one batch to each of many partitions, and responds when the batches are committed.
+//!
+//! Start at [`Produce::run`], which lists the stages. Each stage has its own file, and all but the append may park the
+//! request. Until the append, the connection's later requests wait too, so that sequence numbers stay in order.
+
+mod append;
+mod await_commit;
+mod bounds;
+mod open_logs;
+mod request;
+mod response;
+mod validate_schemas;
+mod verify_transaction;
+
+use super::opening::OPEN_WAIT_MAX_MS;
+use crate::call::{Answer, Call};
+use crate::node::Node;
+use crate::outbox::Wake;
+use crate::parked::{Parked, Progress};
+use crate::schemas::Since;
+use crate::transactions::PendingVerification;
+use crate::waiting::PartitionWait;
+use bounds::ProduceBounds;
+use headwater_protocol::messages::produce::{ProduceRequest, ProduceResponse};
+use headwater_types::{ErrorCode, Ticket};
+use request::Acks;
+use std::ops::ControlFlow::Break;
+use validate_schemas::{REGISTRY_WAIT_MAX_MS, Validated};
+use verify_transaction::Verified;
+
+pub(super) fn handle(call: &mut Call<'_>, request: ProduceRequest) -> Answer<ProduceResponse> {
+    let acks = Acks::parse(request.acks);
+    if acks == Some(Acks::None) {
+        call.exempt_from_time_quota();
+    }
+    Produce { request, acks, checks: Checks::default() }.run(call, Stage::OpenLogs)
+}
+
+/// A request whose batches are not appended yet.
+#[derive(Default)]
+struct Produce {
+    request: ProduceRequest,
+    /// `None` if the request's value is invalid.
+    acks: Option<Acks>,
+    checks: Checks,
+}
+
+/// The results of the stages before the append. Those stages only record errors: the append reports them, and decides
+/// which one takes precedence.
+#[derive(Default)]
+struct Checks {
+    /// Whether any partition of the request had schema validation when the request arrived.
+    validates_schemas: bool,
+    schemas: Validated,
+    /// The error that rejects the whole request, if any.
+    request_error: Option<ErrorCode>,
+    transaction: Verified,
+    bounds: ProduceBounds,
+}
+
+/// The stages at which [`Produce::run`] can begin, in their order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Stage {
+    OpenLogs,
+    ValidateSchemas,
+    VerifyTransaction,
+    Append,
+}
+
+impl Produce {
+    /// Runs the stages, beginning with `from`, until the request is answered or parked.
+    fn run(&mut self, call: &mut Call<'_>, from: Stage) -> Answer<ProduceResponse> {
+        if from <= Stage::OpenLogs
+            && let Break(blocked) = open_logs::start(call, self)
+        {
+            return self.park(call, blocked, Stage::ValidateSchemas);
+        }
+        if from <= Stage::ValidateSchemas
+            && let Break(blocked) = validate_schemas::start(call, self)
+        {
+            return self.park(call, blocked, Stage::VerifyTransaction);
+        }
+        if from <= Stage::VerifyTransaction
+            && let Break(blocked) = verify_transaction::start(call, self)
+        {
+            return self.park(call, blocked, Stage::Append);
+        }
+        let results = append::append_all(call, self);
+        if self.acks == Some(Acks::None) {
+            // With acks=0 there is no response, so closing the connection signals an error.
+            return if results.has_error() { Answer::Close } else { Answer::Silent };
+        }
+        await_commit::start(call, results, self.request.timeout_ms)
+    }
+
+    /// Parks the request. It continues with the stage `next` when the wait is over.
+    #[cold]
+    fn park(&mut self, call: &Call<'_>, blocked: Blocked, next: Stage) -> Answer<ProduceResponse> {
+        let Blocked::On(wait) = blocked else { return Answer::Close };
+        let deadline_ms = match &wait {
+            Wait::Logs(_) => Some(call.now.deadline_after(OPEN_WAIT_MAX_MS)),
+            Wait::SchemaRegistry(_) => Some(call.now.deadline_after(REGISTRY_WAIT_MAX_MS)),
+            Wait::Coordinator(verification) => verification.deadline_ms,
+        };
+        let parked = Box::new(ParkedProduce { produce: std::mem::take(self), wait, next });
+        Answer::Later { parked, deadline_ms }
+    }
+}
+
+/// Why a stage cannot finish at once.
+enum Blocked {
+    On(Wait),
+    /// The request cannot wait, for example because too many are parked. Its connection is closed.
+    Close,
+}
+
+/// The event that a stage waits for.
+enum Wait {
+    Logs(PartitionWait),
+    SchemaRegistry(Since),
+    Coordinator(PendingVerification),
+}
+
+/// A request that is parked before its append. After the append, [`await_commit`] parks only the response.
+struct ParkedProduce {
+    produce: Produce,
+    wait: Wait,
+    next: Stage,
+}
+
+impl Parked for ParkedProduce {
+    type Response = ProduceResponse;
+
+    fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<ProduceResponse> {
+        let Some(ticket) = call.ticket() else { return Progress::Handled(Answer::Close) };
+        let (produce, timed_out) = (&mut self.produce, matches!(wake, Wake::Deadline));
+        let is_over = match &mut self.wait {
+            Wait::Logs(logs) => timed_out || logs.poll(call, ticket),
+            Wait::SchemaRegistry(since) => {
+                validate_schemas::poll(call, produce, *since, ticket) || timed_out
+            }
+            Wait::Coordinator(pending) => verify_transaction::poll(call, produce, pending, wake),
+        };
+        if !is_over {
+            return Progress::Waits;
+        }
+        // Unregister first, because a later stage may wait for the same partitions.
+        self.retire(call.node, ticket);
+        Progress::Handled(self.produce.run(call, self.next))
+    }
+
+    fn retire(&mut self, node: &Node, ticket: Ticket) {
+        match &mut self.wait {
+            Wait::Logs(logs) => logs.unregister(ticket),
+            Wait::SchemaRegistry(_) => node.known_schemas().stop_waiting(ticket),
+            Wait::Coordinator(_) => {}
+        }
+    }
+}
