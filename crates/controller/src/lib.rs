@@ -17,6 +17,8 @@
 //! Start reading at [`driver::Driver`]. A quorum of one runs the same code as a larger one, but elects itself at
 //! once. `sessions.rs` tracks the brokers' heartbeats.
 //!
+//! A command travels as an `OpenCommand` from the handle to the core. `compat` converts the released `Command`.
+//!
 //! The crate does not know partitions' data or clients' requests. One Raft entry is one batch of one record.
 //! `docs/contributing/metadata-log.md` describes the files and their rules.
 //!
@@ -26,6 +28,7 @@
 //!   check, and open streams end when the permission does.
 //! - A caller moves to a new connection after 4/5 of its SASL session.
 
+mod compat;
 pub mod core;
 pub mod driver;
 pub mod first_start;
@@ -64,6 +67,13 @@ pub mod messages {
     pub use crate::generated::controller::{
         RaftEntry, RaftMessage, SnapshotChunk, SnapshotMark, SnapshotRequest,
     };
+}
+
+#[cfg(feature = "net")]
+#[doc(hidden)]
+pub mod internal {
+    //! Items for Headwater's own crates. Any release may change them.
+    pub use crate::shell::handle::OpenAnswer;
 }
 
 mod generated {

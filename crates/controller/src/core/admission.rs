@@ -10,6 +10,7 @@ use headwater_metadata::command::{
     Command, CommandError, FeatureUpdate, UpdateFeatures, UpgradeType,
 };
 use headwater_metadata::image::{MemberImage, Vote};
+use headwater_metadata::internal::OpenCommand;
 use headwater_metadata::record::Kind;
 use headwater_metadata::version;
 use raft::eraftpb::ConfChangeType;
@@ -134,8 +135,8 @@ impl<T> Core<T> {
         };
         let command =
             Command::UpdateFeatures(UpdateFeatures { updates: vec![update], validate_only: false });
-        let (_, outcome) = self
-            .decide_and_propose(&command, &mut Environment { now_ms: 0, ids: &mut || [0; 16] })?;
+        let mut world = Environment { now_ms: 0, ids: &mut || [0; 16] };
+        let (_, outcome) = self.decide_and_propose(OpenCommand::Plain(command), &mut world)?;
         outcome.map(drop)
     }
 }

@@ -2,9 +2,10 @@
 
 use super::{HardState, LogEntry, SnapshotMark};
 use crate::generated::controller as wire;
-use headwater_metadata::command::{CommandError, CommandReply, InitializeCluster};
+use headwater_metadata::command::InitializeCluster;
 use headwater_metadata::decide::Policy;
 use headwater_metadata::image::{ApplyError, Delta, Image};
+use headwater_metadata::internal::OpenOutcome;
 use std::sync::Arc;
 
 /// Entries after which a snapshot is due.
@@ -120,35 +121,20 @@ impl Write {
     }
 }
 
-/// An action for the shell to carry out.
+/// An action for the driver to carry out.
 #[derive(Debug)]
-pub enum Effect<T> {
+pub(crate) enum OpenEffect<T> {
     /// Send this message immediately. It does not depend on a disk write.
     Send(wire::RaftMessage),
-    /// Make `write` durable, then send `then` and call [`Core::handle_persisted`](super::Core::handle_persisted).
-    Persist {
-        /// The data to write.
-        write: Write,
-        /// The messages that must wait until the write is durable.
-        then: Vec<wire::RaftMessage>,
-    },
+    /// Make `write` durable, then send `then` and call `Core::handle_persisted`.
+    Persist { write: Write, then: Vec<wire::RaftMessage> },
     /// Publish newly committed metadata. This precedes any response that depends on it.
     Publish(Committed),
-    /// The response to a command.
-    Answer {
-        /// The ticket that the caller passed with the command.
-        ticket: T,
-        /// The command's result.
-        outcome: Result<CommandReply, CommandError>,
-    },
-    /// Write a snapshot of an image, then call [`Core::handle_snapshot_written`](super::Core::handle_snapshot_written) or
-    /// [`Core::handle_snapshot_failed`](super::Core::handle_snapshot_failed); meanwhile everything else may go on.
-    Snapshot {
-        /// The snapshot's position and members.
-        mark: SnapshotMark,
-        /// The image to write.
-        image: Arc<Image>,
-    },
+    /// Respond to the command that came with `ticket`.
+    Answer { ticket: T, outcome: OpenOutcome },
+    /// Write a snapshot, then call `Core::handle_snapshot_written` or `Core::handle_snapshot_failed`. Later effects
+    /// need not wait for it.
+    Snapshot { mark: SnapshotMark, image: Arc<Image> },
 }
 
 /// A fatal error of the controller.

@@ -27,13 +27,15 @@ mod timeouts;
 mod voters;
 mod writes;
 
+pub use crate::compat::core::Effect;
 pub use admission::Refusal;
 pub use disk_watch::{DiskHealth, DiskWatch};
 pub(crate) use entry::MEMBERS_MAX;
 pub use entry::{EntryKind, HardState, LogEntry, SnapshotMark};
+pub(crate) use interface::OpenEffect;
 pub use interface::{
-    Committed, CoreError, CoreOptions, ENTRY_BYTES_MAX, Effect, Environment, Restored,
-    SNAPSHOT_BYTES, SNAPSHOT_ENTRIES, SnapshotEvery, UNCOMMITTED_BYTES_MAX, VERSION_FEATURE, Write,
+    Committed, CoreError, CoreOptions, ENTRY_BYTES_MAX, Environment, Restored, SNAPSHOT_BYTES,
+    SNAPSHOT_ENTRIES, SnapshotEvery, UNCOMMITTED_BYTES_MAX, VERSION_FEATURE, Write,
 };
 pub use message::MessageError;
 #[cfg(feature = "net")]
@@ -56,8 +58,9 @@ pub(crate) use self::voters::raft_id_of_folder;
 use self::writes::{Step, Writes};
 use crate::generated::controller as wire;
 use headwater_metadata::command::{Command, CommandError, CommandReply};
-use headwater_metadata::decide::{DecideContext, decide};
+use headwater_metadata::decide::DecideContext;
 use headwater_metadata::image::{Image, ImageBuilder};
+use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply, decide_open};
 use headwater_types::{ErrorCode, buggify};
 use raft::eraftpb::{ConfState, MessageType};
 use raft::{Config, ProgressState, RawNode, SnapshotStatus, StateRole};
@@ -79,7 +82,7 @@ struct Waiting<T> {
     /// The index of the last entry that the decision saw.
     index: u64,
     ticket: T,
-    outcome: Result<CommandReply, CommandError>,
+    outcome: OpenOutcome,
 }
 
 /// The controller without I/O. `T` is the ticket that a caller passes with a command and gets back with its response.
@@ -96,7 +99,7 @@ pub struct Core<T> {
     /// In the order of their index.
     waiting: VecDeque<Waiting<T>>,
     /// Responses that need not wait, and other pending effects.
-    ready: Vec<Effect<T>>,
+    ready: Vec<OpenEffect<T>>,
     writes: Writes,
     snapshots: Snapshots,
     copies: Copies,
@@ -363,25 +366,29 @@ impl<T> Core<T> {
         })
     }
 
-    /// Handles a command. A later [`Core::poll`] returns its response as an [`Effect::Answer`].
-    pub fn handle_command(&mut self, ticket: T, command: &Command, world: &mut Environment<'_>) {
+    /// Handles a command. A later [`Core::poll_open`] returns its response as an [`OpenEffect::Answer`].
+    pub(crate) fn handle_open_command(
+        &mut self,
+        ticket: T,
+        command: OpenCommand,
+        world: &mut Environment<'_>,
+    ) {
         let outcome = self.decide_and_propose(command, world);
         match outcome {
             Ok((index, outcome)) if index > applied_index(&self.committed) => {
                 self.waiting.push_back(Waiting { index, ticket, outcome });
             }
-            Ok((_, outcome)) => self.ready.push(Effect::Answer { ticket, outcome }),
-            Err(error) => self.ready.push(Effect::Answer { ticket, outcome: Err(error) }),
+            Ok((_, outcome)) => self.ready.push(OpenEffect::Answer { ticket, outcome }),
+            Err(error) => self.ready.push(OpenEffect::Answer { ticket, outcome: Err(error) }),
         }
     }
 
     /// Decides a command and proposes its records. Returns the outcome, and the last index that it depends on.
-    #[allow(clippy::type_complexity)]
     fn decide_and_propose(
         &mut self,
-        command: &Command,
+        command: OpenCommand,
         world: &mut Environment<'_>,
-    ) -> Result<(u64, Result<CommandReply, CommandError>), CommandError> {
+    ) -> Result<(u64, OpenOutcome), CommandError> {
         if !self.is_active() {
             return Err(not_controller());
         }
@@ -390,20 +397,21 @@ impl<T> Core<T> {
         }
         let changed = match command {
             // Do not wait for any entry, because an operator needs this most when the quorum cannot commit.
-            Command::DescribeQuorum => {
-                return Ok((0, Ok(CommandReply::Quorum(self.progress(world.now_ms)))));
+            OpenCommand::Plain(Command::DescribeQuorum) => {
+                let reply = CommandReply::Quorum(self.progress(world.now_ms));
+                return Ok((0, Ok(OpenReply::Plain(reply))));
             }
-            Command::AddVoter(key) => Some(self.add_voter(*key)),
-            Command::RemoveVoter(key) => Some(self.remove_voter(*key)),
+            OpenCommand::Plain(Command::AddVoter(key)) => Some(self.add_voter(key)),
+            OpenCommand::Plain(Command::RemoveVoter(key)) => Some(self.remove_voter(key)),
             _ => None,
         };
         let newest = self.newest.as_mut().ok_or_else(not_controller)?;
         if let Some(changed) = changed {
-            return Ok((newest.index, changed.map(|()| CommandReply::Done)));
+            return Ok((newest.index, changed.map(|()| OpenReply::Plain(CommandReply::Done))));
         }
         let mut context = DecideContext::new(world.now_ms, world.ids, &self.options.policy);
         context.controller = node_of(self.options.raft_id);
-        let decision = match decide(&newest.image, command, &mut context) {
+        let decision = match decide_open(&newest.image, command, &mut context) {
             Ok(decision) => decision,
             Err(error) => return Ok((newest.index, Err(error))),
         };
@@ -491,7 +499,7 @@ impl<T> Core<T> {
     /// # Errors
     ///
     /// The error is fatal, and the process must stop.
-    pub fn poll(&mut self, out: &mut Vec<Effect<T>>) -> Result<(), CoreError> {
+    pub(crate) fn poll_open(&mut self, out: &mut Vec<OpenEffect<T>>) -> Result<(), CoreError> {
         self.follow_role(out);
         self.elect_sole_voter()?;
         self.follow_role(out);
@@ -509,7 +517,7 @@ impl<T> Core<T> {
         Ok(())
     }
 
-    fn poll_raft(&mut self, out: &mut Vec<Effect<T>>) -> Result<(), CoreError> {
+    fn poll_raft(&mut self, out: &mut Vec<OpenEffect<T>>) -> Result<(), CoreError> {
         let mut ready = self.node.ready();
         let cluster_id = self.cluster_id().unwrap_or_default().to_owned();
         let wire = |message| to_wire(message, &cluster_id);
@@ -525,7 +533,7 @@ impl<T> Core<T> {
                 self.copies.note(message.to);
             }
             match is_term_durable {
-                true => out.push(Effect::Send(wire(message))),
+                true => out.push(OpenEffect::Send(wire(message))),
                 false => then.push(wire(message)),
             }
         }
@@ -548,7 +556,7 @@ impl<T> Core<T> {
                 // stay away for long.
                 MessageType::MsgHeartbeatResponse => {
                     let context = self.disk.encode();
-                    out.push(Effect::Send(wire::RaftMessage { context, ..wire(message) }));
+                    out.push(OpenEffect::Send(wire::RaftMessage { context, ..wire(message) }));
                 }
                 _ => then.push(wire(message)),
             }
@@ -567,19 +575,19 @@ impl<T> Core<T> {
     }
 
     /// Begins the next write, unless one is in flight.
-    fn begin_write(&mut self, out: &mut Vec<Effect<T>>) {
+    fn begin_write(&mut self, out: &mut Vec<OpenEffect<T>>) {
         let Some(Step { number, write, then }) = self.writes.begin() else { return };
         if write.is_empty() {
-            out.extend(then.into_iter().map(Effect::Send));
+            out.extend(then.into_iter().map(OpenEffect::Send));
             self.node.on_persist_ready(number);
             self.timeouts.set(&mut self.node);
         } else {
-            out.push(Effect::Persist { write, then });
+            out.push(OpenEffect::Persist { write, then });
         }
     }
 
     /// Installs the image of a peer's snapshot.
-    fn install(&mut self, out: &mut Vec<Effect<T>>) -> Option<SnapshotMark> {
+    fn install(&mut self, out: &mut Vec<OpenEffect<T>>) -> Option<SnapshotMark> {
         let (mark, image) = self.installing.take()?;
         let delta = headwater_metadata::image::delta(&self.committed, &image);
         self.committed = image;
@@ -588,7 +596,7 @@ impl<T> Core<T> {
             Snapshots { latest: mark.index, previous: mark.index, ..Snapshots::default() };
         self.node.mut_store().reset_to(mark.clone());
         let committed = Committed { image: Arc::clone(&self.committed), delta: Arc::new(delta) };
-        out.push(Effect::Publish(committed));
+        out.push(OpenEffect::Publish(committed));
         Some(mark)
     }
 
@@ -596,7 +604,7 @@ impl<T> Core<T> {
     fn apply(
         &mut self,
         entries: &[raft::eraftpb::Entry],
-        out: &mut Vec<Effect<T>>,
+        out: &mut Vec<OpenEffect<T>>,
     ) -> Result<(), CoreError> {
         let Some(last) = entries.last().map(LogEntry::from_raft) else { return Ok(()) };
         let mut builder = ImageBuilder::new(&self.committed);
@@ -621,12 +629,12 @@ impl<T> Core<T> {
             self.node.mut_store().forget_to(last.index);
         }
         let committed = Committed { image: Arc::clone(&self.committed), delta: Arc::new(delta) };
-        out.push(Effect::Publish(committed));
+        out.push(OpenEffect::Publish(committed));
         while let Some(waiting) = self.waiting.front()
             && waiting.index <= last.index
         {
             let Some(waiting) = self.waiting.pop_front() else { break };
-            out.push(Effect::Answer { ticket: waiting.ticket, outcome: waiting.outcome });
+            out.push(OpenEffect::Answer { ticket: waiting.ticket, outcome: waiting.outcome });
         }
         Ok(())
     }
@@ -641,12 +649,12 @@ impl<T> Core<T> {
     }
 
     /// Activates or deactivates this controller according to its Raft role.
-    fn follow_role(&mut self, out: &mut Vec<Effect<T>>) {
+    fn follow_role(&mut self, out: &mut Vec<OpenEffect<T>>) {
         if self.node.raft.state != StateRole::Leader {
             self.contacts = Contacts::default();
             if self.newest.take().is_some() {
                 // The outcome of the waiting commands is unknown, because the next leader may or may not commit them.
-                out.extend(self.waiting.drain(..).map(|waiting| Effect::Answer {
+                out.extend(self.waiting.drain(..).map(|waiting| OpenEffect::Answer {
                     ticket: waiting.ticket,
                     outcome: Err(unknown_outcome()),
                 }));
@@ -664,14 +672,15 @@ impl<T> Core<T> {
             self.newest =
                 Some(Newest { image: Image::clone(&self.committed), index: log.last_index() });
             if self.committed.cluster_id().is_none() {
-                self.decide_unasked(&Command::InitializeCluster(self.options.initialize.clone()));
+                let command = Command::InitializeCluster(self.options.initialize.clone());
+                self.decide_internal(OpenCommand::Plain(command));
             }
         }
     }
 
     /// Decides an internal command that needs no response, clock or ids. It has no effect if this node is not the
     /// active controller, or cannot propose now.
-    pub fn decide_unasked(&mut self, command: &Command) {
+    pub(crate) fn decide_internal(&mut self, command: OpenCommand) {
         let mut no_ids = || [0; 16];
         let mut world = Environment { now_ms: 0, ids: &mut no_ids };
         let _ = self.decide_and_propose(command, &mut world);
@@ -680,13 +689,13 @@ impl<T> Core<T> {
     /// Returns the tickets of all pending commands, when the controller stops without responding to them.
     pub fn give_up(&mut self) -> impl Iterator<Item = T> {
         let ready = std::mem::take(&mut self.ready).into_iter().filter_map(|effect| match effect {
-            Effect::Answer { ticket, .. } => Some(ticket),
+            OpenEffect::Answer { ticket, .. } => Some(ticket),
             _ => None,
         });
         ready.chain(self.waiting.drain(..).map(|waiting| waiting.ticket))
     }
 
-    fn maybe_snapshot(&mut self, out: &mut Vec<Effect<T>>) {
+    fn maybe_snapshot(&mut self, out: &mut Vec<OpenEffect<T>>) {
         let every = self.options.snapshot_every;
         let due = self.node.store().is_snapshot_wanted()
             || self.snapshots.is_requested
@@ -709,7 +718,7 @@ impl<T> Core<T> {
         self.snapshots.is_requested = false;
         self.snapshots.entries_since = 0;
         self.snapshots.bytes_since = 0;
-        out.push(Effect::Snapshot { mark, image: Arc::clone(&self.committed) });
+        out.push(OpenEffect::Snapshot { mark, image: Arc::clone(&self.committed) });
     }
 }
 

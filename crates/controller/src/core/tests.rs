@@ -698,3 +698,11 @@ fn the_late_registration_of_a_dead_process_does_not_displace_its_successor() {
     assert_eq!(ask(9, 1), Ok(2), "a repeat after a lost answer");
     assert_eq!(ask(8, 2), Ok(3), "a living process asks again");
 }
+
+#[test]
+fn a_command_without_a_ticket_is_committed() {
+    let mut node = alone();
+    node.core.decide_unasked(&register(1));
+    node.answer(create("orders")).unwrap();
+    assert!(node.core.committed().broker(BrokerId(1)).is_some());
+}

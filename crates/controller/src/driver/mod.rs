@@ -28,7 +28,7 @@ use self::jobs::{Ended, Job, Pending};
 use self::open::open_storage;
 use self::rivals::Rivals;
 use crate::core::{
-    Committed, Core, CoreError, CoreOptions, Effect, Environment, MessageError, QuorumStatus,
+    Committed, Core, CoreError, CoreOptions, Environment, MessageError, OpenEffect, QuorumStatus,
     QuorumTimeouts, RaftMetrics, Restored, SnapshotEvery, SnapshotMark, node_of, not_controller,
     overloaded, raft_id_of,
 };
@@ -45,6 +45,7 @@ use headwater_metadata::command::{
 };
 use headwater_metadata::decide::Policy;
 use headwater_metadata::image::{BrokerImage, Image, Vote};
+use headwater_metadata::internal::OpenCommand;
 use headwater_types::BrokerId;
 use raft::eraftpb::MessageType;
 use std::collections::BTreeSet;
@@ -108,7 +109,7 @@ impl Membership {
 pub struct Driver<T> {
     core: Core<T>,
     raft_id: u64,
-    effects: Vec<Effect<T>>,
+    effects: Vec<OpenEffect<T>>,
     /// The metadata directory's storage. It is `None` while a job owns it, and stays `None` if that job fails.
     storage: Option<Box<Storage>>,
     /// The next write. It waits for the storage, or for disk space.
@@ -133,7 +134,7 @@ pub struct Driver<T> {
     sessions: Option<Sessions>,
     /// Deferred commands. A command that removes a broker from ISRs waits until a new active controller knows which
     /// other brokers are alive. A voter change waits for the previous one.
-    deferred: Vec<(T, Command)>,
+    deferred: Vec<(T, OpenCommand)>,
     introductions: Introductions,
     rivals: Rivals,
     /// The disk and the metadata directory's path, to record a rival's term before stopping, even while a job owns the
@@ -277,22 +278,28 @@ impl<T> Driver<T> {
     }
 
     /// Accepts a command. [`Driver::work`] carries it out together with the other pending ones.
-    pub fn take(&mut self, ticket: T, command: &Command, world: &mut dyn Surroundings<Ticket = T>) {
-        let must_wait = match command {
-            Command::AddVoter(_) | Command::RemoveVoter(_) => {
+    #[doc(hidden)]
+    pub fn take_open(
+        &mut self,
+        ticket: T,
+        command: OpenCommand,
+        world: &mut dyn Surroundings<Ticket = T>,
+    ) {
+        let must_wait = match &command {
+            OpenCommand::Plain(Command::AddVoter(_) | Command::RemoveVoter(_)) => {
                 self.is_active() && !self.core.can_change_members()
             }
-            _ => departing(command).is_some_and(|leaving| !self.fence_the_dead(leaving)),
+            _ => departing(&command).is_some_and(|leaving| !self.fence_the_dead(leaving)),
         };
         if must_wait {
             return match self.deferred.len() < DEFERRED_MAX {
-                true => self.deferred.push((ticket, command.clone())),
-                false => world.answer(ticket, Err(overloaded())),
+                true => self.deferred.push((ticket, command)),
+                false => world.answer_open(ticket, Err(overloaded())),
             };
         }
         let now_ms = world.now_ms();
         let mut ids = || world.random_id();
-        self.core.handle_command(ticket, command, &mut Environment { now_ms, ids: &mut ids });
+        self.core.handle_open_command(ticket, command, &mut Environment { now_ms, ids: &mut ids });
     }
 
     /// Fences dead brokers before a live broker leaves its ISRs. Otherwise an ISR could end up with only dead brokers,
@@ -370,7 +377,7 @@ impl<T> Driver<T> {
         let (broker, broker_epoch) = (known.id, known.epoch);
         let command = ChangeBrokerState { broker, broker_epoch, change };
         let before = self.metrics().log_end;
-        self.core.decide_unasked(&Command::ChangeBrokerState(command));
+        self.core.decide_internal(OpenCommand::Plain(Command::ChangeBrokerState(command)));
         self.metrics().log_end > before
     }
 
@@ -469,7 +476,7 @@ impl<T> Driver<T> {
             self.copying.ask_again(&me, world);
         }
         for (ticket, command) in std::mem::take(&mut self.deferred) {
-            self.take(ticket, &command, world);
+            self.take_open(ticket, command, world);
         }
         loop {
             self.use_folder(world)?;
@@ -477,7 +484,7 @@ impl<T> Driver<T> {
                 return Err(error.into());
             }
             let mut effects = std::mem::take(&mut self.effects);
-            self.core.poll(&mut effects)?;
+            self.core.poll_open(&mut effects)?;
             if effects.is_empty() {
                 return Ok(());
             }
@@ -490,22 +497,22 @@ impl<T> Driver<T> {
 
     fn carry_out(
         &mut self,
-        effect: Effect<T>,
+        effect: OpenEffect<T>,
         world: &mut dyn Surroundings<Ticket = T>,
     ) -> Result<(), DriveError> {
         match effect {
-            Effect::Send(message) => world.send(message),
-            Effect::Persist { write, then } => {
+            OpenEffect::Send(message) => world.send(message),
+            OpenEffect::Persist { write, then } => {
                 debug_assert!(self.write_due.is_none(), "the core asks for one write at a time");
                 self.write_due = Some(Pending { write, then });
                 self.use_folder(world)?;
             }
-            Effect::Publish(committed) => {
+            OpenEffect::Publish(committed) => {
                 self.introductions.addresses.follow(&committed.image);
                 world.committed(&committed);
             }
-            Effect::Answer { ticket, outcome } => world.answer(ticket, outcome),
-            Effect::Snapshot { mark, image } => {
+            OpenEffect::Answer { ticket, outcome } => world.answer_open(ticket, outcome),
+            OpenEffect::Snapshot { mark, image } => {
                 self.snapshot_due = Some((mark, image));
                 self.use_folder(world)?;
             }
@@ -753,7 +760,8 @@ impl<T> Driver<T> {
 }
 
 /// The live broker that a command removes from its ISRs, if any.
-fn departing(command: &Command) -> Option<BrokerId> {
+fn departing(command: &OpenCommand) -> Option<BrokerId> {
+    let OpenCommand::Plain(command) = command else { return None };
     match command {
         Command::RegisterBroker(registration)
         | Command::RegisterBrokerAfter { registration, .. } => Some(registration.broker),

@@ -5,6 +5,7 @@ use crate::core::Committed;
 use crate::generated::controller::{RaftMessage, SnapshotRequest};
 use crate::storage::SnapshotJob;
 use headwater_metadata::command::{CommandError, CommandReply};
+use headwater_metadata::internal::OpenOutcome;
 
 /// The services that a driver needs from its host program.
 ///
@@ -24,6 +25,12 @@ pub trait Surroundings {
 
     /// Delivers a command's response.
     fn answer(&mut self, ticket: Self::Ticket, outcome: Result<CommandReply, CommandError>);
+
+    /// The driver delivers every response here. The default converts it for [`Surroundings::answer`].
+    #[doc(hidden)]
+    fn answer_open(&mut self, ticket: Self::Ticket, outcome: OpenOutcome) {
+        self.answer(ticket, outcome.map(CommandReply::from));
+    }
 
     /// Reports that a full disk stalls commands, with the reason, or with `None` that there is space again. It is
     /// called before the response to a stalled command.

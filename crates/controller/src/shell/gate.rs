@@ -10,7 +10,8 @@ use crate::grpc::{
     SnapshotRequest, VoterReport,
 };
 use crate::sessions::Heartbeat;
-use headwater_metadata::command::{CommandError, encode_outcome};
+use headwater_metadata::command::CommandError;
+use headwater_metadata::internal::OpenReply;
 use headwater_types::{BrokerId, EndOffset};
 use prost::Message as _;
 use std::collections::BTreeMap;
@@ -206,7 +207,7 @@ impl Service for Gate {
 
 /// Rejects a forwarded command.
 pub(super) fn refuse(reply: Reply<CommandResponse>, error: CommandError) {
-    let outcome = encode_outcome(&Err(error)).into();
+    let outcome = OpenReply::encode_outcome(&Err(error)).into();
     let _ = reply.send(Ok(CommandResponse { reply: outcome, ..Default::default() }));
 }
 

@@ -7,8 +7,9 @@ use super::timings::{RaftTimings, Stopwatch};
 use crate::core::{Committed, DiskHealth, QuorumStatus, RaftMetrics};
 use crate::driver::ControllerOptions;
 use crate::sessions::{Heartbeat, SessionState};
-use headwater_metadata::command::{Command, CommandError, CommandReply};
+use headwater_metadata::command::CommandError;
 use headwater_metadata::image::Image;
+use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_types::ErrorCode;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError, Weak};
 use std::thread::JoinHandle;
@@ -16,7 +17,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, mpsc, watch};
 
 /// The callback for a command's outcome. It runs on a controller thread, so it must be quick and not block.
-pub type Answer = Box<dyn FnOnce(Result<CommandReply, CommandError>) + Send>;
+pub type OpenAnswer = Box<dyn FnOnce(OpenOutcome) + Send>;
 
 /// The callback for the active controller's heartbeat response. It may run on any thread, and must be quick and not
 /// block. It is dropped if no response arrives.
@@ -51,7 +52,7 @@ impl Ask {
 }
 
 pub(super) struct Request {
-    pub(super) command: Command,
+    pub(super) command: OpenCommand,
     pub(super) caller: Caller,
     /// Whether another node may answer it.
     pub(super) target: Target,
@@ -68,13 +69,13 @@ pub(super) enum Target {
 
 /// The caller of a command. It gets a response even if the command is dropped unprocessed.
 pub(super) struct Caller {
-    answer: Option<Answer>,
+    answer: Option<OpenAnswer>,
     /// The error to respond with if this is dropped.
     otherwise: fn() -> CommandError,
 }
 
 impl Caller {
-    pub(super) fn new(answer: Answer) -> Self {
+    pub(super) fn new(answer: OpenAnswer) -> Self {
         Self { answer: Some(answer), otherwise: stopped }
     }
 
@@ -83,14 +84,14 @@ impl Caller {
         self.otherwise = error;
     }
 
-    pub(super) fn answer(mut self, outcome: Result<CommandReply, CommandError>) {
+    pub(super) fn answer(mut self, outcome: OpenOutcome) {
         if let Some(answer) = self.answer.take() {
             answer(outcome);
         }
     }
 
     /// Takes out the callback. Its new owner must respond.
-    pub(super) fn into_answer(mut self) -> Answer {
+    pub(super) fn into_answer(mut self) -> OpenAnswer {
         self.answer.take().unwrap_or_else(|| Box::new(|_| {}))
     }
 }
@@ -175,17 +176,19 @@ impl ControllerHandle {
 
     /// Submits a command. `answer` is called exactly once: on the controller's thread, or immediately on this thread if
     /// the controller accepts no more commands.
-    pub fn submit(&self, command: Command, answer: Answer) {
+    #[doc(hidden)]
+    pub fn submit_open(&self, command: OpenCommand, answer: OpenAnswer) {
         let caller = Caller::new(answer);
         self.hand_over(Ask::Command(Request { command, caller, target: Target::Here }));
     }
 
     /// Submits a command to the active controller, which may be another node. The response arrives as with
-    /// [`ControllerHandle::submit`]. If there is no active controller, the command waits at most 10 s for one.
+    /// [`ControllerHandle::submit_open`]. If there is no active controller, the command waits at most 10 s for one.
     ///
     /// The response waits until this node's own metadata includes the decision, but at most 5 s. If the other node's
     /// response is lost, the error is `REQUEST_TIMED_OUT`: the command may have been carried out, and is not retried.
-    pub fn submit_to_leader(&self, command: Command, answer: Answer) {
+    #[doc(hidden)]
+    pub fn submit_open_to_leader(&self, command: OpenCommand, answer: OpenAnswer) {
         let target = Target::Leader(Instant::now() + LEADER_WAIT);
         let caller = Caller::new(answer);
         self.hand_over(Ask::Command(Request { command, caller, target }));

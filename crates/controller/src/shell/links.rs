@@ -12,8 +12,9 @@ use crate::grpc::{
     HeartbeatResponse, RaftMessage, STREAM_QUEUE_MAX, Service, SnapshotRequest,
 };
 use crate::sessions::{Heartbeat, SessionState};
-use headwater_metadata::command::{CommandError, CommandReply, decode_outcome};
+use headwater_metadata::command::CommandError;
 use headwater_metadata::image::Image;
+use headwater_metadata::internal::{OpenOutcome, OpenReply};
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -352,11 +353,11 @@ impl Links {
 }
 
 /// Sends a command once. Returns its outcome, and a metadata end offset that includes the command.
-async fn submit(line: &Line, message: CommandRequest) -> (Result<CommandReply, CommandError>, i64) {
+async fn submit(line: &Line, message: CommandRequest) -> (OpenOutcome, i64) {
     let Ok(peer) = line.peer().await else { return (Err(no_leader()), 0) };
     match tokio::time::timeout(FORWARD_TIMEOUT, peer.submit(message)).await {
         Ok(Ok(CommandResponse { reply, offset, .. })) => {
-            (decode_outcome(&reply).unwrap_or_else(|_| Err(unknown_outcome())), offset)
+            (OpenReply::decode_outcome(&reply).unwrap_or_else(|_| Err(unknown_outcome())), offset)
         }
         Ok(Err(status)) if is_unsent(&status) => (Err(no_leader()), 0),
         Ok(Err(_)) | Err(_) => (Err(unknown_outcome()), 0),
@@ -462,7 +463,7 @@ mod tests {
     use super::*;
     use crate::core::raft_id_of;
     use crate::grpc::stand_in::{StandIn, quorum_name, report};
-    use headwater_metadata::command::{Command, CreateTopics};
+    use headwater_metadata::command::{Command, CommandReply, CreateTopics};
     use std::net::TcpListener;
     use std::sync::mpsc::channel;
     use tokio::sync::oneshot;
@@ -479,7 +480,7 @@ mod tests {
         let mut forward = async |command: &Command| {
             let (answer, answered) = oneshot::channel();
             let caller = Caller::new(Box::new(move |outcome| drop(answer.send(outcome))));
-            let request = Request { command: command.clone(), caller, target: Target::Here };
+            let request = Request { command: command.clone().into(), caller, target: Target::Here };
             links.forward(raft_id_of(node), request, watch::Sender::default().subscribe());
             tokio::select! {
                 outcome = answered => outcome.unwrap(),
@@ -489,7 +490,7 @@ mod tests {
         let (lost, next) =
             (Command::CreateTopics(CreateTopics::default()), Command::DescribeQuorum);
         assert_eq!(forward(&lost).await, Err(unknown_outcome()));
-        assert_eq!(forward(&next).await, Ok(CommandReply::Done), "the link connects again");
+        assert_eq!(forward(&next).await, Ok(CommandReply::Done.into()), "the link connects again");
         assert_eq!(*leader.commands.lock().unwrap(), [lost.encode(), next.encode()]);
     }
 
@@ -508,11 +509,11 @@ mod tests {
         let (sender, answers) = channel();
         let forward = || {
             let sender = sender.clone();
-            let answer = move |outcome: Result<CommandReply, CommandError>| {
+            let answer = move |outcome: OpenOutcome| {
                 sender.send(outcome.unwrap_err().code).unwrap();
             };
             let caller = Caller::new(Box::new(answer));
-            let request = Request { command: command.clone(), caller, target: Target::Here };
+            let request = Request { command: command.clone().into(), caller, target: Target::Here };
             links.forward(raft_id_of(node), request, watch::Sender::default().subscribe());
         };
         (0..FORWARDS_MAX).for_each(|_| forward());

@@ -1,7 +1,7 @@
 //! The thread that connects the core to storage.
 
 mod gate;
-mod handle;
+pub(crate) mod handle;
 mod links;
 mod member;
 #[cfg(test)]
@@ -14,7 +14,8 @@ mod tests;
 mod timings;
 mod visit;
 
-pub use handle::{Answer, ControllerHandle, OnCommitted, SessionAnswer};
+pub use crate::compat::shell::Answer;
+pub use handle::{ControllerHandle, OnCommitted, SessionAnswer};
 pub use member::{MemberError, QuorumNetwork, QuorumOptions};
 pub use runner::StartError;
 pub use timings::RaftTimings;

@@ -1,7 +1,7 @@
 //! The controller's thread: it receives commands, drains the queue, and runs the driver.
 
 use super::gate::{Input, refuse};
-use super::handle::{Answer, Ask, OnCommitted, Request, Shared, Target, lock, stopped};
+use super::handle::{Ask, OnCommitted, OpenAnswer, Request, Shared, Target, lock, stopped};
 use super::links::{Links, no_leader, write_session};
 use super::pulse::Pulse;
 use crate::core::{
@@ -14,7 +14,8 @@ use crate::driver::{
 };
 use crate::grpc::{CommandResponse, RaftMessage, SnapshotChunk, SnapshotRequest};
 use crate::storage::{SnapshotJob, StorageError, WrittenSnapshot};
-use headwater_metadata::command::{Command, CommandError, CommandReply, encode_outcome};
+use headwater_metadata::command::{CommandError, CommandReply};
+use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply};
 use headwater_types::ErrorCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -58,7 +59,7 @@ pub enum StartError {
 
 /// Everything that the thread owns.
 pub(super) struct Runner {
-    driver: Driver<Answer>,
+    driver: Driver<OpenAnswer>,
     world: World,
     /// Commands that wait for an active controller.
     leaderless: Vec<Request>,
@@ -88,7 +89,7 @@ struct Peers {
 
 impl Peers {
     /// Does the periodic work of one tick.
-    fn tick(&mut self, driver: &Driver<Answer>) {
+    fn tick(&mut self, driver: &Driver<OpenAnswer>) {
         self.pulse.renew(driver);
         self.route(driver);
         if self.asks_next {
@@ -111,7 +112,7 @@ impl Peers {
         }
     }
 
-    fn route(&mut self, driver: &Driver<Answer>) {
+    fn route(&mut self, driver: &Driver<OpenAnswer>) {
         let mut controllers = driver.controllers();
         controllers.remove(&node_of(driver.raft_id()));
         self.pulse.links().route(controllers);
@@ -149,7 +150,7 @@ impl World {
 }
 
 impl Surroundings for World {
-    type Ticket = Answer;
+    type Ticket = OpenAnswer;
 
     fn now_ms(&mut self) -> i64 {
         now_ms()
@@ -169,7 +170,11 @@ impl Surroundings for World {
         self.shared.applied.send_replace(committed.image.position().end.0);
     }
 
-    fn answer(&mut self, answer: Answer, outcome: Result<CommandReply, CommandError>) {
+    fn answer(&mut self, answer: OpenAnswer, outcome: Result<CommandReply, CommandError>) {
+        self.answer_open(answer, outcome.map(OpenReply::from));
+    }
+
+    fn answer_open(&mut self, answer: OpenAnswer, outcome: OpenOutcome) {
         answer(outcome);
     }
 
@@ -250,7 +255,7 @@ impl Runner {
         Ok(Self::new(driver, world))
     }
 
-    fn new(driver: Driver<Answer>, world: World) -> Self {
+    fn new(driver: Driver<OpenAnswer>, world: World) -> Self {
         let mut runner = Self { driver, world, leaderless: Vec::new() };
         *lock(&runner.world.shared.image) = Arc::clone(runner.driver.image());
         runner.tell();
@@ -458,7 +463,7 @@ impl Runner {
                 }
             }
             Input::Command(request, reply, _bytes) => {
-                let command = match Command::decode(&request.command) {
+                let command = match OpenCommand::decode(&request.command) {
                     Ok(command) => command,
                     Err(error) => {
                         world.shared.refused.note("malformed", &error);
@@ -470,15 +475,15 @@ impl Runner {
                     }
                 };
                 let shared = Arc::clone(&world.shared);
-                let answer = move |outcome: Result<_, _>| {
+                let answer = move |outcome: OpenOutcome| {
                     // This node has already committed the command, so the image includes it.
                     let offset = lock(&shared.image).position().end.0;
-                    let reply_bytes = encode_outcome(&outcome).into();
+                    let reply_bytes = OpenReply::encode_outcome(&outcome).into();
                     let response =
                         CommandResponse { reply: reply_bytes, offset, ..Default::default() };
                     let _ = reply.send(Ok(response));
                 };
-                driver.take(Box::new(answer), &command, world);
+                driver.take_open(Box::new(answer), command, world);
             }
             Input::NotTaken(request) => self.take(request),
             Input::Heartbeat(heartbeat, reply) => {
@@ -530,7 +535,7 @@ impl Runner {
     }
 
     fn decide(&mut self, request: Request) {
-        self.driver.take(request.caller.into_answer(), &request.command, &mut self.world);
+        self.driver.take_open(request.caller.into_answer(), request.command, &mut self.world);
     }
 
     /// Retries the commands that wait for an active controller.

@@ -10,7 +10,9 @@ use headwater_metadata::command::{
     RegisterBroker, TopicRef,
 };
 use headwater_metadata::decide::Policy;
+use headwater_metadata::extension::{Extension, Reply};
 use headwater_metadata::image::{Image, ImageBuilder};
+use headwater_metadata::internal::OpenReply;
 use headwater_types::{BrokerId, ErrorCode, Uuid};
 use std::path::Path;
 use std::sync::{Arc, Mutex, mpsc};
@@ -324,4 +326,18 @@ fn a_full_disk_delays_commands_and_loses_none() {
     let refused = ControllerHandle::start(hopeless, Box::new(|_| {}));
     let Err(error) = refused else { panic!("it started") };
     assert!(error.to_string().contains("/data"), "{error}");
+}
+
+#[test]
+fn an_extension_gets_the_same_reply_as_an_open_and_as_a_released_command() {
+    let directory = tempfile::tempdir().unwrap();
+    let running = start(options(directory.path()));
+    let (extension, reply) =
+        (Extension::CreateAcls(Vec::new()), OpenReply::Extension(Reply::Items(Vec::new())));
+    let (sender, receiver) = mpsc::channel();
+    let answer = Box::new(move |outcome| sender.send(outcome).unwrap());
+    running.handle.submit_open(extension.clone().into(), answer);
+    assert_eq!(receiver.recv_timeout(WAIT_MAX).unwrap(), Ok(reply.clone()));
+    assert_eq!(running.ask(extension.into()), Ok(reply.into()));
+    running.stop();
 }

@@ -11,8 +11,9 @@ use crate::grpc::line::{Purpose, Target, Unreached};
 use crate::grpc::{CONNECT_TIMEOUT, CommandRequest, Credentials, Peer};
 use crate::recovery::Recovery;
 use headwater_client::Security;
-use headwater_metadata::command::{Command, CommandError, CommandReply, decode_outcome};
+use headwater_metadata::command::CommandError;
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
+use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply};
 use headwater_types::{BrokerId, ErrorCode};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -88,7 +89,8 @@ impl OtherControllers {
     /// # Errors
     /// The controller's error. `NotController` if none is active, and `RequestTimedOut` if the outcome is unknown.
     /// `ClusterAuthorizationFailed` if the controllers reject the caller.
-    pub fn submit(&mut self, command: &Command) -> Result<CommandReply, CommandError> {
+    #[doc(hidden)]
+    pub fn submit_open(&mut self, command: &OpenCommand) -> OpenOutcome {
         let request = CommandRequest {
             cluster_id: self.own.quorum().ok_or_else(no_leader)?.name(),
             command: command.encode().into(),
@@ -203,13 +205,10 @@ async fn ask(
     answers
 }
 
-async fn submit_at(
-    address: &str,
-    peer: &Peer,
-    request: CommandRequest,
-) -> Result<CommandReply, CommandError> {
+async fn submit_at(address: &str, peer: &Peer, request: CommandRequest) -> OpenOutcome {
     let response = timeout(ANSWER_TIMEOUT, peer.submit(request)).await.ok().and_then(Result::ok);
-    response.and_then(|response| decode_outcome(&response.reply).ok()).unwrap_or_else(|| {
+    let outcome = response.and_then(|response| OpenReply::decode_outcome(&response.reply).ok());
+    outcome.unwrap_or_else(|| {
         let text =
             format!("The controller at {address} did not answer, so the outcome is unknown.");
         Err(CommandError::new(ErrorCode::RequestTimedOut, text))

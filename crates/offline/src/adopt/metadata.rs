@@ -12,6 +12,7 @@ use headwater_metadata::command::{
 };
 use headwater_metadata::config::TableRules;
 use headwater_metadata::decide::Policy;
+use headwater_metadata::internal::OpenReply;
 use headwater_metadata::version;
 use headwater_types::ErrorCode;
 use std::path::Path;
@@ -98,7 +99,7 @@ fn decide_in(
     place: &Place,
     commands: impl Iterator<Item = AdoptTopic>,
 ) -> Result<Vec<Outcome>, Error> {
-    let decide = |command| match cluster.submit(&Command::AdoptTopic(command)) {
+    let decide = |command| match cluster.submit_open(&Command::AdoptTopic(command).into()) {
         Err(error) if error.code == ErrorCode::NotController => {
             Err(Error::NoActiveController(place.identity.node))
         }
@@ -141,7 +142,7 @@ fn decide_alone(
             // Nobody has gone: this thread waits.
             let _ = answer.send(outcome);
         });
-        handle.submit(Command::AdoptTopic(command), answer);
+        handle.submit_open(Command::AdoptTopic(command).into(), answer);
         let stopped = || Err(CommandError::bare(ErrorCode::NotController));
         answered.recv().unwrap_or_else(|_| stopped()).and_then(outcome_of)
     };
@@ -153,9 +154,9 @@ fn decide_alone(
     handle.failure().map_or(Ok(outcomes), |failure| Err(Error::Controller(failure.into())))
 }
 
-fn outcome_of(reply: CommandReply) -> Outcome {
+fn outcome_of(reply: OpenReply) -> Outcome {
     match reply {
-        CommandReply::TopicsCreated(outcomes) => {
+        OpenReply::Plain(CommandReply::TopicsCreated(outcomes)) => {
             outcomes.into_iter().try_for_each(|outcome| outcome.map(|_| ()))
         }
         _ => Ok(()),
