@@ -53,8 +53,9 @@ pub(super) fn append_all(call: &mut Call<'_>, produce: &mut Produce) -> AppendRe
     let topics = std::mem::take(&mut produce.request.topic_data);
     let mut results =
         AppendResults { topics: Vec::with_capacity(topics.len()), uncommitted: Vec::new() };
+    let mut bounds = ProduceBounds::start();
     for topic in topics {
-        append_topic(call, produce, topic, &mut results);
+        append_topic(call, produce, &mut bounds, topic, &mut results);
     }
     results
 }
@@ -62,6 +63,7 @@ pub(super) fn append_all(call: &mut Call<'_>, produce: &mut Produce) -> AppendRe
 fn append_topic(
     call: &mut Call<'_>,
     produce: &mut Produce,
+    bounds: &mut ProduceBounds,
     data: TopicProduceData,
     results: &mut AppendResults,
 ) {
@@ -75,7 +77,7 @@ fn append_topic(
         let index = partition_data.index;
         let outcome = match (error, topic) {
             (Some(error), _) => Err(Refused::from(error)),
-            (None, Some(topic)) => append_in_sequence(call, produce, topic, partition_data),
+            (None, Some(topic)) => append_in_sequence(call, produce, bounds, topic, partition_data),
             (None, None) => Err(Refused::from(ErrorCode::UnknownTopicOrPartition)),
         };
         match outcome {
@@ -132,17 +134,20 @@ fn topic_error(
 fn append_in_sequence(
     call: &mut Call<'_>,
     produce: &mut Produce,
+    bounds: &mut ProduceBounds,
     topic: &TopicImage,
     data: PartitionProduceData,
 ) -> Result<(Arc<Partition>, Appended), Refused> {
-    let Some(batch) = header_of(&data) else { return append_batch(call, produce, topic, data) };
+    let Some(batch) = header_of(&data) else {
+        return append_batch(call, produce, bounds, topic, data);
+    };
     let id = TopicPartition { topic: topic.id, partition: PartitionIndex(data.index) };
     let refusals = &call.node.refused_batches;
     let overtakes = refusals.follows_first(id, &batch)
         && call.view.partitions.get(&id).is_some_and(|one| one.lacks_producer(batch.producer_id));
     let outcome = match overtakes {
         true => Err(ErrorCode::OutOfOrderSequenceNumber.into()),
-        false => append_batch(call, produce, topic, data),
+        false => append_batch(call, produce, bounds, topic, data),
     };
     outcome.map_err(|refused| match refusals.refuse(id, &batch, refused.error, call.now) {
         error if error == refused.error => refused,
@@ -154,6 +159,7 @@ fn append_in_sequence(
 fn append_batch(
     call: &mut Call<'_>,
     produce: &mut Produce,
+    bounds: &mut ProduceBounds,
     topic: &TopicImage,
     data: PartitionProduceData,
 ) -> Result<(Arc<Partition>, Appended), Refused> {
@@ -167,7 +173,7 @@ fn append_batch(
     if let Some(entry) = read_only(&call.view.image, &topic.name) {
         return Err(refused_by_mirror(entry));
     }
-    if produce.checks.bounds.is_spent() {
+    if bounds.is_spent() {
         // Clients retry the batch after this error, and the new request has fresh limits.
         let message = format!(
             "the batches before it in this request decompress to {DECOMPRESSED_BYTES_MAX} bytes or more"
@@ -175,7 +181,7 @@ fn append_batch(
         return Err(Refused::new(ErrorCode::RequestTimedOut, message));
     }
     let batch = match partition.validates_schemas() {
-        true => produce.checks.schemas.admit(call, &partition, &mut produce.checks.bounds)?,
+        true => produce.checks.schemas.admit(call, &partition, bounds)?,
         false => one_batch(data.records, call.api_version)?,
     };
     let min_in_sync = (produce.acks == Some(Acks::All)).then(|| partition.min_in_sync());
@@ -187,7 +193,7 @@ fn append_batch(
     };
     match appended {
         Ok(appended) => Ok((partition, appended)),
-        Err(error) => Err(refused_append(&error, &mut produce.checks.bounds)),
+        Err(error) => Err(refused_append(&error, bounds)),
     }
 }
 

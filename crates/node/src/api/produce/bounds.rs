@@ -13,20 +13,19 @@ pub(super) const DECOMPRESSED_BYTES_MAX: u64 = 256 << 20;
 /// The maximum number of per-record errors in a response.
 pub(super) const RECORD_ERRORS_MAX: usize = 1000;
 
-/// Tracks how much of its limits a request has used.
+/// Tracks how much of its limits a request has used in one stage. Do not keep it across a wait, because the thread
+/// decompresses other requests' batches meanwhile.
 pub(super) struct ProduceBounds {
-    /// This thread's count of decompressed bytes when the request began.
+    /// This thread's count of decompressed bytes when the stage began.
     decompressed_before: u64,
     record_errors_left: usize,
 }
 
-impl Default for ProduceBounds {
-    fn default() -> Self {
+impl ProduceBounds {
+    pub fn start() -> Self {
         Self { decompressed_before: decompressed_bytes(), record_errors_left: RECORD_ERRORS_MAX }
     }
-}
 
-impl ProduceBounds {
     /// Whether the batches so far have used all that one request may decompress.
     pub fn is_spent(&self) -> bool {
         decompressed_bytes().wrapping_sub(self.decompressed_before) >= DECOMPRESSED_BYTES_MAX

@@ -20,7 +20,6 @@ use crate::parked::{Parked, Progress};
 use crate::schemas::Since;
 use crate::transactions::PendingVerification;
 use crate::waiting::PartitionWait;
-use bounds::ProduceBounds;
 use headwater_protocol::messages::produce::{ProduceRequest, ProduceResponse};
 use headwater_types::{ErrorCode, Ticket};
 use request::Acks;
@@ -55,7 +54,6 @@ struct Checks {
     /// The error that rejects the whole request, if any.
     request_error: Option<ErrorCode>,
     transaction: Verified,
-    bounds: ProduceBounds,
 }
 
 /// The stages at which [`Produce::run`] can begin, in their order.

@@ -115,7 +115,7 @@ impl Ids {
 
 impl Validated {
     fn scan(call: &Call<'_>, request: &ProduceRequest) -> Self {
-        let (bounds, mut batches, mut ids) = (ProduceBounds::default(), BTreeMap::new(), 0);
+        let (bounds, mut batches, mut ids) = (ProduceBounds::start(), BTreeMap::new(), 0);
         for (partition, data) in held_partitions(call, request) {
             if bounds.is_spent() || ids >= IDS_IN_REQUEST_MAX {
                 break;

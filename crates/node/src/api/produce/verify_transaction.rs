@@ -1,7 +1,7 @@
 //! The third stage of a Produce: checks the request as a whole, and has the coordinator confirm the transaction before
 //! its first batch in a partition (KIP-890).
 
-use super::bounds::{ProduceBounds, repeats_a_partition};
+use super::bounds::repeats_a_partition;
 use super::request::{BY_ID_FROM, header_of};
 use super::{Blocked, Produce, Wait};
 use crate::authorizer::{Operation, Resource};
@@ -26,8 +26,6 @@ const SECOND_PROTOCOL_FROM: i16 = 12;
 
 /// Verifies the transaction in each partition where it is not open yet.
 pub(super) fn start(call: &mut Call<'_>, produce: &mut Produce) -> ControlFlow<Blocked> {
-    // Reset the limits, because the schema scan's decompression does not count against the append.
-    produce.checks.bounds = ProduceBounds::default();
     let checked = check_request(call, produce);
     produce.checks.request_error = checked.err();
     let Ok(Some(producer)) = checked else { return Continue(()) };
