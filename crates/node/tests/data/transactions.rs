@@ -32,7 +32,9 @@ use headwater_protocol::messages::write_txn_markers::{
     WritableTxnMarkerTopic, WritableTxnMarkerTopicResult, WriteTxnMarkersRequest,
     WriteTxnMarkersResponse,
 };
-use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ProducerStamp};
+use headwater_protocol::records::{
+    BatchBuilder, BatchOptions, Codec, NewRecord, ProducerStamp, decompress, decompressed_bytes,
+};
 use headwater_protocol::wire::Records;
 use headwater_types::{BrokerId, ErrorCode, ProducerEpoch, ProducerId, Uuid};
 
@@ -491,6 +493,23 @@ fn later_batches_wait_behind_a_verification() {
     reply(&mut broker, &ask, verdict(OK));
     assert_eq!([produced(&mut broker), produced(&mut broker)], [Some(OK); 2]);
     assert!(broker.asks.is_empty(), "the transaction is open here");
+}
+
+#[test]
+fn decompression_during_the_verification_does_not_count_against_the_request() {
+    const REQUEST_LIMIT_BYTES: usize = 256 << 20;
+    let mut broker = beside_another(false);
+    let request = record(&broker, (7, 0), 0, 0);
+    broker.send(10, &request);
+    let ask = broker.asks.remove(0);
+
+    // The broker runs on this thread. A failed decompression counts as its whole limit, and takes no time.
+    let before = decompressed_bytes();
+    assert!(decompress(Codec::Gzip, b"not gzip", REQUEST_LIMIT_BYTES).is_err());
+    assert_eq!(decompressed_bytes() - before, REQUEST_LIMIT_BYTES as u64);
+
+    reply(&mut broker, &ask, verdict(OK));
+    assert_eq!(produced(&mut broker), Some(OK));
 }
 
 #[test]
