@@ -3,10 +3,9 @@
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a bench that fails should say so")]
 
 use criterion::{BatchSize, Criterion, Throughput, criterion_group, criterion_main};
-use headwater_group::{
-    Api, Caller, GroupSettings, Groups, Loader, Record, Request, Response, Settings, Shard, Topic,
-    World,
-};
+use headwater_group::coordinator::{Loader, Shard};
+use headwater_group::internal::{Api, GroupCoordinator, Record, Request, Response};
+use headwater_group::{Caller, GroupSettings, Settings, Topic, World};
 use headwater_protocol::messages::classic_group_records::OffsetCommitValue;
 use headwater_protocol::messages::group_record_keys::OffsetCommitKey;
 use headwater_protocol::messages::heartbeat::HeartbeatRequest;
@@ -68,8 +67,8 @@ fn log() -> Vec<ValidBatch> {
     (0..GROUPS).map(batch).collect()
 }
 
-fn load(log: &[ValidBatch], world: &NoTopics) -> Shard {
-    let mut loader = Loader::new(Groups::new());
+fn load(log: &[ValidBatch], world: &NoTopics) -> Shard<GroupCoordinator> {
+    let mut loader = Loader::new(GroupCoordinator::new());
     log.iter().for_each(|batch| loader.apply(batch));
     loader.finish(Now::default(), world, EndOffset(i64::MAX))
 }

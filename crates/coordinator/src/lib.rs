@@ -46,3 +46,9 @@ pub use machine::{LogRecord, Machine};
 pub use shard::{Output, Replies, Shard};
 pub use timers::Timers;
 pub use turn::Turn;
+
+/// For our own crates. Any release may change it.
+#[doc(hidden)]
+pub mod internal {
+    pub use crate::turn::Conversions;
+}

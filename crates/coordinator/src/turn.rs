@@ -4,7 +4,9 @@ use crate::open_transactions::OpenTransactions;
 use crate::{LogRecord, Machine, Replies};
 use headwater_protocol::wire::EncodeError;
 use headwater_types::{Now, Ticket};
-use std::panic::RefUnwindSafe;
+use std::ops::Deref;
+use std::panic::{RefUnwindSafe, UnwindSafe};
+use std::sync::LazyLock;
 
 /// The context in which a machine handles one input.
 pub struct Turn<'a, M: Machine> {
@@ -97,71 +99,67 @@ impl<'a, M: Machine> Turn<'a, M> {
         self.replies.push((ticket, response));
     }
 
-    /// Runs a nested machine within this turn. `pick` selects the nested machine's records, and `answer` converts its
-    /// responses.
+    /// Runs this turn on the inner machine of an adapter.
     #[doc(hidden)]
-    pub fn lend<N>(
+    pub fn delegate<Inner>(
         &mut self,
-        pick: fn(&M::Record) -> Option<&N::Record>,
-        decide: impl FnOnce(&mut Turn<'_, N>),
-        mut answer: impl FnMut(N::Response) -> M::Response,
+        convert: &Conversions<M, Inner>,
+        step: impl FnOnce(&mut Turn<'_, Inner>),
     ) where
-        N: Machine<World = M::World>,
-        N::Record: 'static,
-        M::Record: From<N::Record> + Sync + RefUnwindSafe,
-        M::Event: From<N::Event>,
+        Inner: Machine<World = M::World>,
+        Inner::Record: Send + Sync + UnwindSafe + RefUnwindSafe,
+        M::Record: Sync + RefUnwindSafe,
     {
-        let picked = Picked { whole: &self.open, pick };
+        // Most turns do not read the pending records, so convert them on demand.
+        let pending: LazyLock<Vec<Inner::Record>, _> =
+            LazyLock::new(|| self.open.records().map(convert.pending).collect());
         let mut turn =
-            Turn::<N>::with(self.now, self.world, Open::Lent(&picked), self.is_transactional);
-        decide(&mut turn);
+            Turn::with(self.now, self.world, Open::Converted(&pending), self.is_transactional);
+        step(&mut turn);
         let Turn { records, undo, replies, events, effects, unwritable, .. } = turn;
-        append(&mut self.records, records, |record| record);
-        append(&mut self.undo, undo, Into::into);
-        append(&mut self.replies, replies, |(ticket, reply)| (ticket, answer(reply)));
-        append(&mut self.events, events, Into::into);
-        append(&mut self.effects, effects, Into::into);
+        let reply = |(ticket, response)| (ticket, (convert.response)(response));
+        append(&mut self.records, records.into_iter());
+        append(&mut self.undo, undo.into_iter().map(convert.undo));
+        append(&mut self.replies, replies.into_iter().map(reply));
+        self.events.extend(events.into_iter().filter_map(convert.event));
+        self.effects.extend(effects.into_iter().filter_map(convert.event));
         self.unwritable = self.unwritable.take().or(unwritable);
     }
 }
 
-/// `collect` reuses the allocation of `from` if both types have the same size.
-fn append<A, B>(to: &mut Vec<B>, from: Vec<A>, convert: impl FnMut(A) -> B) {
-    let converted = from.into_iter().map(convert);
+/// Converts between the types of an adapter and those of the machine inside it.
+pub struct Conversions<Adapter: Machine, Inner: Machine> {
+    /// Converts a record of an open transaction.
+    pub pending: fn(&Adapter::Record) -> Inner::Record,
+    /// Converts a record that undoes an emitted one.
+    pub undo: fn(Inner::Record) -> Adapter::Record,
+    /// Converts a response.
+    pub response: fn(Inner::Response) -> Adapter::Response,
+    /// Converts an event or an effect. `None` drops it.
+    pub event: fn(Inner::Event) -> Option<Adapter::Event>,
+}
+
+/// Unlike `extend`, `collect` can reuse the allocation of the vector that `items` come from.
+fn append<T>(to: &mut Vec<T>, items: impl Iterator<Item = T>) {
     match to.is_empty() {
-        true => *to = converted.collect(),
-        false => to.extend(converted),
+        true => *to = items.collect(),
+        false => to.extend(items),
     }
 }
 
-/// The records of open transactions, as seen by a machine or a nested machine.
+/// The records of open transactions.
 enum Open<'a, R> {
     Own(&'a OpenTransactions<R>),
-    Lent(&'a dyn Lent<R>),
+    /// An adapter's records in the type of its inner machine. The bounds keep the auto traits of [`Turn`].
+    Converted(&'a (dyn Deref<Target = Vec<R>> + Sync + RefUnwindSafe)),
 }
 
 impl<'a, R> Open<'a, R> {
     fn records(&self) -> impl Iterator<Item = &'a R> + use<'a, R> {
-        let (own, lent) = match *self {
-            Self::Own(open) => (Some(open.records()), Vec::new()),
-            Self::Lent(open) => (None, open.records()),
+        let (own, converted) = match *self {
+            Self::Own(open) => (Some(open.records()), [].as_slice()),
+            Self::Converted(records) => (None, records.as_slice()),
         };
-        own.into_iter().flatten().chain(lent)
-    }
-}
-
-/// The bounds keep the auto traits of [`Turn`].
-trait Lent<R>: Sync + RefUnwindSafe {
-    fn records(&self) -> Vec<&R>;
-}
-
-struct Picked<'a, 'b, R, P> {
-    whole: &'a Open<'b, R>,
-    pick: fn(&R) -> Option<&P>,
-}
-
-impl<R: Sync + RefUnwindSafe, P: 'static> Lent<P> for Picked<'_, '_, R, P> {
-    fn records(&self) -> Vec<&P> {
-        self.whole.records().filter_map(self.pick).collect()
+        own.into_iter().flatten().chain(converted)
     }
 }

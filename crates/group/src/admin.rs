@@ -2,10 +2,11 @@
 
 use crate::api::{Caller, Response};
 use crate::classic::{ClassicGroup, ClassicMember};
-use crate::groups::{Group, Members};
+use crate::groups::{Group, GroupRef, Members};
+use crate::keep::kept;
 use crate::offsets::Pending;
 use crate::record::Record;
-use crate::{Groups, Turn};
+use crate::{GroupCoordinator, Turn};
 use headwater_protocol::messages::delete_groups::{
     DeletableGroupResult, DeleteGroupsRequest, DeleteGroupsResponse,
 };
@@ -17,11 +18,12 @@ use headwater_protocol::messages::list_groups::{
 };
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
+use std::collections::BTreeMap;
 
 /// The first version of DescribeGroups in which a group that does not exist is an error.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 6;
 
-impl Groups {
+impl GroupCoordinator {
     /// ListGroups, with its filters by state and type.
     pub(crate) fn list_groups(
         &self,
@@ -30,7 +32,10 @@ impl Groups {
         request: &ListGroupsRequest,
     ) {
         let listed = self.groups.iter().map(|(group_id, group)| group.listed(group_id));
-        let groups = listed.filter(|group| passes_filters(request, group)).collect();
+        let groups = listed
+            .chain(self.listed_share_groups())
+            .filter(|group| passes_filters(request, group))
+            .collect();
         let answer = ListGroupsResponse { groups, ..Default::default() };
         turn.reply(ticket, Response::ListGroups(answer));
     }
@@ -43,10 +48,9 @@ impl Groups {
         caller: &Caller,
         request: &DescribeGroupsRequest,
     ) {
-        let describe = |group_id: &Str| match self.groups.get(group_id).map(|group| &group.members)
-        {
-            Some(Members::Classic(group)) => group.describe(group_id),
-            found @ (Some(Members::Consumer(_) | Members::Streams(_)) | None) => {
+        let describe = |group_id: &Str| match self.find(group_id) {
+            Some(GroupRef::Classic(group)) => group.describe(group_id),
+            found => {
                 let mut answer = DescribedGroup {
                     group_id: group_id.clone(),
                     group_state: "Dead".into(),
@@ -67,50 +71,58 @@ impl Groups {
         turn.reply(ticket, Response::DescribeGroups(answer));
     }
 
-    /// DeleteGroups: deletes empty groups and their committed offsets.
+    /// DeleteGroups: deletes empty groups and their committed offsets or share state.
     pub(crate) fn delete_groups(
         &mut self,
         turn: &mut Turn<'_>,
         ticket: Ticket,
         request: &DeleteGroupsRequest,
     ) {
-        let results = self.delete_each(turn, &request.groups_names);
-        let answer = DeleteGroupsResponse { results, ..Default::default() };
-        turn.reply(ticket, Response::DeleteGroups(answer));
+        let (shares, others): (Vec<&Str>, Vec<&Str>) =
+            request.groups_names.iter().partition(|id| self.is_share_group(id));
+        let result = |group_id: &Str, outcome: Result<(), ErrorCode>| DeletableGroupResult {
+            group_id: group_id.clone(),
+            error_code: outcome.err().unwrap_or(ErrorCode::None).code(),
+            ..Default::default()
+        };
+        let mut response = DeleteGroupsResponse::default();
+        let pending = Pending::of(turn, |_| true);
+        for group_id in others {
+            response.results.push(result(group_id, self.delete_group(turn, group_id, &pending)));
+        }
+        let mut share_steps = BTreeMap::new();
+        for group_id in shares {
+            let outcome = self.begin_share_group_deletion(turn, group_id).map(|steps| {
+                share_steps.insert(kept(group_id), steps);
+            });
+            response.results.push(result(group_id, outcome));
+        }
+        // If there is share state to delete, the response waits for the share coordinator.
+        self.begin_change(turn, share_steps, Some((ticket, Response::DeleteGroups(response))));
     }
 
-    pub(crate) fn delete_each(
+    /// Deletes a classic, consumer or streams group.
+    fn delete_group(
         &mut self,
         turn: &mut Turn<'_>,
-        group_ids: &[Str],
-    ) -> Vec<DeletableGroupResult> {
-        let mut results = Vec::with_capacity(group_ids.len());
-        let pending = Pending::of(turn, |_| true);
-        for group_id in group_ids {
-            let error = match self.groups.get(group_id) {
-                None => ErrorCode::GroupIdNotFound,
-                Some(group) if !group.members.is_empty() => ErrorCode::NonEmptyGroup,
-                Some(group) => {
-                    let remove = |(topic, index)| Self::offset_tombstone(group_id, topic, index);
-                    let of_transactions = pending.partitions(group_id).map(remove);
-                    for tombstone in of_transactions.chain(group.tombstones(group_id)) {
-                        turn.emit(self, tombstone);
-                    }
-                    ErrorCode::None
-                }
-            };
-            results.push(DeletableGroupResult {
-                group_id: group_id.clone(),
-                error_code: error.code(),
-                ..Default::default()
-            });
+        group_id: &Str,
+        pending: &Pending<'_>,
+    ) -> Result<(), ErrorCode> {
+        let group = self.groups.get(group_id).ok_or(ErrorCode::GroupIdNotFound)?;
+        if !group.members.is_empty() {
+            return Err(ErrorCode::NonEmptyGroup);
         }
-        results
+        let remove = |(topic, index)| Self::offset_tombstone(group_id, topic, index);
+        let of_transactions = pending.partitions(group_id).map(remove);
+        for tombstone in of_transactions.chain(group.tombstones(group_id)) {
+            turn.emit(self, tombstone);
+        }
+        Ok(())
     }
 }
 
 /// Whether a group has a state and a type that the request asks for.
-pub(crate) fn passes_filters(request: &ListGroupsRequest, group: &ListedGroup) -> bool {
+fn passes_filters(request: &ListGroupsRequest, group: &ListedGroup) -> bool {
     let passes = |filter: &[Str], value: &str| {
         filter.is_empty() || filter.iter().any(|one| one.trim().eq_ignore_ascii_case(value))
     };
@@ -140,7 +152,9 @@ impl Group {
     fn tombstones(&self, group_id: &Str) -> Vec<Record> {
         let offsets = self.offsets.iter();
         let mut all: Vec<Record> = offsets
-            .map(|(topic, partition, _)| Groups::offset_tombstone(group_id, topic, partition))
+            .map(|(topic, partition, _)| {
+                GroupCoordinator::offset_tombstone(group_id, topic, partition)
+            })
             .collect();
         all.extend(self.members.tombstones(group_id));
         all

@@ -2,6 +2,9 @@
 
 use crate::StreamsHeartbeatAnswer;
 use headwater_protocol::Refuse;
+use headwater_protocol::messages::alter_share_group_offsets::{
+    AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
+};
 use headwater_protocol::messages::consumer_group_describe::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse,
 };
@@ -9,6 +12,9 @@ use headwater_protocol::messages::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,
 };
 use headwater_protocol::messages::delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse};
+use headwater_protocol::messages::delete_share_group_offsets::{
+    DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
+};
 use headwater_protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse,
 };
@@ -21,13 +27,17 @@ use headwater_protocol::messages::offset_delete::{OffsetDeleteRequest, OffsetDel
 use headwater_protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse,
 };
+use headwater_protocol::messages::share_group_describe::DescribedGroup as DescribedShareGroup;
+use headwater_protocol::messages::share_group_heartbeat::{
+    ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
+};
 use headwater_protocol::messages::streams_group_describe::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse,
 };
 use headwater_protocol::messages::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use headwater_protocol::wire::Str;
-use headwater_types::{ErrorCode, Uuid};
+use headwater_types::{ErrorCode, TopicPartition, Uuid};
 use std::net::IpAddr;
 
 /// A request and its sender.
@@ -86,11 +96,21 @@ pub enum Api {
     StreamsGroupHeartbeat(Box<StreamsGroupHeartbeatRequest>),
     /// Describe streams groups.
     StreamsGroupDescribe(StreamsGroupDescribeRequest),
+    /// Join, stay in or leave a share group (KIP-932).
+    ShareGroupHeartbeat(ShareGroupHeartbeatRequest),
+    /// Describe these share groups.
+    ShareGroupDescribe(Vec<Str>),
+    /// List the partitions in which these share groups may have a start offset.
+    ShareGroupPartitions(Vec<Str>),
+    /// Reset a share group's start offsets.
+    AlterShareGroupOffsets(AlterShareGroupOffsetsRequest),
+    /// Delete a share group's state for some topics.
+    DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest),
 }
 
 /// The response to an [`Api`] of the same name.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[expect(missing_docs, reason = "each variant answers that of the same name")]
+#[allow(missing_docs, reason = "each variant answers that of the same name")]
 pub enum Response {
     JoinGroup(JoinGroupResponse),
     SyncGroup(SyncGroupResponse),
@@ -106,6 +126,12 @@ pub enum Response {
     ConsumerGroupDescribe(ConsumerGroupDescribeResponse),
     StreamsGroupHeartbeat(Box<StreamsHeartbeatAnswer>),
     StreamsGroupDescribe(StreamsGroupDescribeResponse),
+    ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
+    ShareGroupDescribe(Vec<DescribedShareGroup>),
+    /// Each group with its partitions, in order. A missing group has none.
+    ShareGroupPartitions(Vec<(Str, Result<Vec<TopicPartition>, ErrorCode>)>),
+    AlterShareGroupOffsets(AlterShareGroupOffsetsResponse),
+    DeleteShareGroupOffsets(DeleteShareGroupOffsetsResponse),
 }
 
 impl Api {
@@ -127,6 +153,12 @@ impl Api {
             | Self::DeleteGroups(_)
             | Self::ConsumerGroupDescribe(_)
             | Self::StreamsGroupDescribe(_) => None,
+            // Their handlers check the id, because Kafka adds an error message.
+            Self::ShareGroupHeartbeat(_)
+            | Self::ShareGroupDescribe(_)
+            | Self::ShareGroupPartitions(_)
+            | Self::AlterShareGroupOffsets(_)
+            | Self::DeleteShareGroupOffsets(_) => None,
         }
     }
 
@@ -155,6 +187,24 @@ impl Api {
             Self::ConsumerGroupDescribe(it) => {
                 Response::ConsumerGroupDescribe(it.refused(error, None))
             }
+            Self::ShareGroupHeartbeat(it) => Response::ShareGroupHeartbeat(it.refused(error, None)),
+            Self::AlterShareGroupOffsets(it) => {
+                Response::AlterShareGroupOffsets(it.refused(error, None))
+            }
+            Self::DeleteShareGroupOffsets(it) => {
+                Response::DeleteShareGroupOffsets(it.refused(error, None))
+            }
+            Self::ShareGroupDescribe(ids) => {
+                let refused = |group_id: &Str| DescribedShareGroup {
+                    group_id: group_id.clone(),
+                    error_code: error.code(),
+                    ..Default::default()
+                };
+                Response::ShareGroupDescribe(ids.iter().map(refused).collect())
+            }
+            Self::ShareGroupPartitions(ids) => Response::ShareGroupPartitions(
+                ids.iter().map(|id| (id.clone(), Err(error))).collect(),
+            ),
         }
     }
 }
@@ -205,6 +255,15 @@ impl Response {
                 let group_ids = answer.groups.into_iter().map(|group| group.group_id).collect();
                 let request = ConsumerGroupDescribeRequest { group_ids, ..Default::default() };
                 Api::ConsumerGroupDescribe(request)
+            }
+            Self::ShareGroupHeartbeat(_) => Api::ShareGroupHeartbeat(Default::default()),
+            Self::AlterShareGroupOffsets(_) => Api::AlterShareGroupOffsets(Default::default()),
+            Self::DeleteShareGroupOffsets(_) => Api::DeleteShareGroupOffsets(Default::default()),
+            Self::ShareGroupDescribe(groups) => {
+                Api::ShareGroupDescribe(groups.into_iter().map(|it| it.group_id).collect())
+            }
+            Self::ShareGroupPartitions(groups) => {
+                Api::ShareGroupPartitions(groups.into_iter().map(|(id, _)| id).collect())
             }
         };
         request.refuse(error)

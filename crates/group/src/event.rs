@@ -1,7 +1,29 @@
-//! Group events that help an operator see why a group is not consuming.
+//! Notifications from the broker to the coordinator, and events and effects in the other direction.
 
+use crate::share::{Failures, StateChange};
 use headwater_protocol::wire::Str;
+use headwater_types::TopicId;
 use std::fmt;
+
+/// A notification for the coordinator, which needs no response.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum News {
+    /// Topics were created, deleted or expanded. Groups recheck their subscribed topics.
+    TopicsChanged,
+    /// Topics were deleted, so their committed offsets must be deleted too.
+    TopicsDeleted(Vec<(TopicId, Str)>),
+    /// All steps of the [`StateChange`] with this number have ended.
+    StatesChanged(u64, Failures),
+}
+
+/// An event or an effect that the coordinator passes to the broker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CoordinatorEvent {
+    /// For the broker's log, so that an operator can see why a group is not consuming.
+    Group(Event),
+    /// An effect. The broker answers it with [`News::StatesChanged`].
+    ChangeStates(StateChange),
+}
 
 /// Something that happened in a group.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! Read access to groups for metrics, without a request.
 
-use crate::Groups;
+use crate::GroupCoordinator;
 use crate::groups::{Group, Members};
 use headwater_protocol::wire::Str;
 
@@ -12,8 +12,8 @@ pub struct GroupFigures<'a> {
     group_state: &'a Group,
 }
 
-impl Groups {
-    /// Every group, by id.
+impl GroupCoordinator {
+    /// Every group except share groups, by id.
     pub fn figures(&self) -> impl Iterator<Item = GroupFigures<'_>> {
         self.groups.iter().map(|(group, group_state)| GroupFigures { group, group_state })
     }

@@ -1,14 +1,18 @@
 //! All groups of one partition of `__consumer_offsets`, and the dispatch of their requests.
+//!
+//! One id names one kind of group. An empty share group keeps its id until it is deleted.
 
 use crate::api::{Api, Request, Response};
 use crate::classic::ClassicGroup;
 use crate::consumer::ConsumerGroup;
+use crate::event::{CoordinatorEvent, News};
 use crate::keep::kept;
 use crate::offsets::Offsets;
 use crate::record::Record;
+use crate::share::{ShareGroup, ShareGroups};
 use crate::streams::StreamsGroup;
 use crate::timer::Timer;
-use crate::{Event, News, Turn, World};
+use crate::{Turn, World};
 use bytes::Bytes;
 use headwater_coordinator::{LogRecord, Machine, Replies, Timers};
 use headwater_protocol::messages::classic_group_records::GroupMetadataValue;
@@ -21,10 +25,14 @@ use std::ops::Bound;
 /// The first version of SyncGroup that must name the protocol (KIP-559).
 const SYNC_NAMES_PROTOCOL_FROM: i16 = 5;
 
-/// The groups of one partition.
+/// The groups of all kinds in one partition of `__consumer_offsets`.
 #[derive(Debug, Default)]
-pub struct Groups {
+pub struct GroupCoordinator {
+    /// The groups that commit offsets: classic, consumer and streams groups.
     pub(crate) groups: BTreeMap<Str, Group>,
+    /// Share groups have a table of their own, because a log may hold both a share group and another group with its id.
+    /// [`Self::find`] then returns the other group.
+    pub(crate) shares: ShareGroups,
     pub(crate) timers: Timers<Timer>,
     /// The group id at which an interrupted offset expiry scan resumes.
     pub(crate) expiry_goes_on: Option<Bound<Str>>,
@@ -49,6 +57,15 @@ pub(crate) enum Members {
     Classic(ClassicGroup),
     Consumer(ConsumerGroup),
     Streams(Box<StreamsGroup>),
+}
+
+/// The group that an id names.
+#[derive(Clone, Copy)]
+pub(crate) enum GroupRef<'a> {
+    Classic(&'a ClassicGroup),
+    Consumer(&'a ConsumerGroup),
+    Streams(&'a StreamsGroup),
+    Share(&'a ShareGroup),
 }
 
 impl Default for Members {
@@ -87,7 +104,7 @@ impl Members {
     /// The records that remove the group from the log.
     pub fn tombstones(&self, group_id: &Str) -> Vec<Record> {
         match self {
-            Self::Classic(_) => vec![Groups::classic_tombstone(group_id)],
+            Self::Classic(_) => vec![GroupCoordinator::classic_tombstone(group_id)],
             Self::Consumer(group) => group.tombstones(group_id),
             Self::Streams(group) => group.tombstones(group_id),
         }
@@ -104,10 +121,26 @@ impl Group {
     }
 }
 
-impl Groups {
+impl GroupCoordinator {
     /// Creates an empty set of groups.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Looks up a group of any kind. Share groups come last, because a release without them may have reused the id of a
+    /// share group adopted from Kafka.
+    pub(crate) fn find(&self, group_id: &str) -> Option<GroupRef<'_>> {
+        match self.groups.get(group_id).map(|group| &group.members) {
+            Some(Members::Classic(group)) => Some(GroupRef::Classic(group)),
+            Some(Members::Consumer(group)) => Some(GroupRef::Consumer(group)),
+            Some(Members::Streams(group)) => Some(GroupRef::Streams(group)),
+            None => self.shares.get(group_id).map(GroupRef::Share),
+        }
+    }
+
+    /// Whether [`Self::find`] returns a share group. It checks their table first, which is usually empty.
+    pub(crate) fn is_share_group(&self, group_id: &str) -> bool {
+        self.shares.get(group_id).is_some() && !self.groups.contains_key(group_id)
     }
 
     /// The group with this id, which is created if it is missing.
@@ -233,13 +266,13 @@ impl Groups {
     }
 }
 
-impl Machine for Groups {
+impl Machine for GroupCoordinator {
     type Record = Record;
     type Request = Request;
     type Response = Response;
     type World = dyn World;
     type News = News;
-    type Event = Event;
+    type Event = CoordinatorEvent;
 
     fn decode(key: Bytes, value: Option<Bytes>) -> Result<Option<Record>, DecodeError> {
         Record::decode(key, value)
@@ -266,6 +299,12 @@ impl Machine for Groups {
             | Record::StreamsGroupTargetAssignmentMember(..)
             | Record::StreamsGroupCurrentMemberAssignment(..)
             | Record::StreamsGroupTopology(..) => self.apply_streams(record),
+            Record::ShareGroupMemberMetadata(..)
+            | Record::ShareGroupMetadata(..)
+            | Record::ShareGroupTargetAssignmentMetadata(..)
+            | Record::ShareGroupTargetAssignmentMember(..)
+            | Record::ShareGroupCurrentMemberAssignment(..)
+            | Record::ShareGroupStatePartitionMetadata(..) => self.shares.apply(record),
         }
     }
 
@@ -278,9 +317,11 @@ impl Machine for Groups {
         }
         self.consumer_groups_loaded(now, world);
         self.schedule_expiry(now, world.settings().offsets_retention_check_interval_ms);
+        self.shares.loaded(now, world);
     }
 
     fn handle(&mut self, turn: &mut Turn<'_>, ticket: Ticket, request: Request) {
+        self.shares.begin_turn();
         let Request { caller, api } = request;
         if api.member_group().is_some_and(|group_id| group_id.is_empty()) {
             let error = match api {
@@ -329,22 +370,38 @@ impl Machine for Groups {
                 self.streams_group_heartbeat(turn, ticket, &caller, &it)
             }
             Api::StreamsGroupDescribe(it) => self.streams_group_describe(turn, ticket, it),
+            Api::ShareGroupHeartbeat(it) => self.share_group_heartbeat(turn, ticket, &caller, &it),
+            Api::ShareGroupDescribe(ids) => self.share_group_describe(turn, ticket, &ids),
+            Api::ShareGroupPartitions(ids) => self.share_group_partitions(turn, ticket, ids),
+            Api::AlterShareGroupOffsets(it) => self.alter_share_group_offsets(turn, ticket, &it),
+            Api::DeleteShareGroupOffsets(it) => self.delete_share_group_offsets(turn, ticket, &it),
         }
         self.answer_displaced(turn);
     }
 
     fn learn(&mut self, turn: &mut Turn<'_>, news: News) {
+        self.shares.begin_turn();
         match news {
             News::TopicsChanged => {
                 self.consumer_groups_topics_changed();
                 self.streams_groups_topics_changed();
+                self.shares.topics_changed();
             }
-            News::TopicsDeleted(topics) => self.topics_deleted(turn.now, topics),
+            News::TopicsDeleted(topics) => {
+                self.shares.topics_deleted(turn.now, &topics);
+                self.topics_deleted(turn.now, topics);
+            }
+            News::StatesChanged(number, failures) => self.end_change(turn, number, &failures),
         }
     }
 
     fn tick(&mut self, turn: &mut Turn<'_>) {
-        while let Some(timer) = self.timers.pop_due(turn.now.monotonic_ms) {
+        self.shares.begin_turn();
+        self.tick_share_groups(turn);
+        // A step writes one batch, so after a timer has emitted records the others wait for the next step.
+        while turn.records() == 0
+            && let Some(timer) = self.timers.pop_due(turn.now.monotonic_ms)
+        {
             match timer {
                 Timer::Session { group, member } => {
                     self.classic_session_due(turn, &group, &member);
@@ -357,20 +414,20 @@ impl Machine for Groups {
                 Timer::DeletedTopics => self.forget_deleted_topics(turn),
             }
             self.answer_displaced(turn);
-            // A step writes one batch, so the remaining timers wait for the next step.
-            if turn.records() > 0 {
-                return;
-            }
         }
     }
 
     fn next_deadline_ms(&self) -> Option<u64> {
-        self.timers.next_ms()
+        self.timers.next_ms().into_iter().chain(self.shares.next_deadline_ms()).min()
     }
 
     fn reverted(&mut self, now: Now, world: &dyn World, reverted: &[Record]) -> Replies<Response> {
-        self.expiry_refused();
-        let mut told = std::mem::take(&mut self.displaced);
+        // The expiry scan writes no records of share groups.
+        if reverted.iter().any(|record| record.share_group().is_none()) {
+            self.expiry_refused();
+        }
+        let mut told = self.shares.reverted(now, world, reverted);
+        told.append(&mut self.displaced);
         for record in reverted {
             let Record::GroupMetadata(key, _) = record else { continue };
             let group = self.groups.get_mut(&key.group);
@@ -397,6 +454,7 @@ impl Machine for Groups {
                 Members::Consumer(_) | Members::Streams(_) => {}
             }
         }
+        told.extend(self.shares.abandon());
         told
     }
 

@@ -12,11 +12,13 @@
 //!
 //! # Internals
 //!
-//! Start reading at `groups.rs`. Classic groups are in `classic`, those of KIP-848 in `consumer`, and those of
-//! KIP-1071 in `streams`. `offsets` has the committed offsets of all three.
+//! Start reading at `GroupCoordinator` in `groups.rs`, the machine that a broker hosts. Classic groups are in `classic`,
+//! those of KIP-848 in `consumer`, and those of KIP-1071 in `streams`. `offsets` has the committed offsets of all three.
+//! Share groups (KIP-932) are in `share`.
 //!
-//! - [`Groups`] leaves the records of share groups (KIP-932) alone, because its enums cannot grow. A broker hosts
-//!   `AllGroups` (`all.rs`), which adds the share groups in `share`.
+//! - The machine's `Api`, `Response`, `Record` and `News` are exported from `internal`, and may gain variants. The
+//!   public enums of the same names cannot. They are in `compat` with [`Groups`], which adapts the machine to them and
+//!   ignores the records of share groups.
 //! - A streams group only names its missing topics. The node creates them.
 //! - If a member sends a second JoinGroup, the group responds to the first at once. Otherwise the first would block the
 //!   second, because a connection's responses are sent in order.
@@ -30,9 +32,9 @@
 //!   read.
 
 mod admin;
-mod all;
 mod api;
 mod classic;
+mod compat;
 mod consumer;
 mod deadlines;
 mod event;
@@ -48,33 +50,31 @@ mod sweep;
 mod timer;
 mod world;
 
-pub use api::{Api, Caller, Request, Response};
+pub use api::Caller;
+pub use compat::{Api, Groups, Loader, News, Record, Request, Response, Shard};
 pub use event::{Cause, Event, Removal};
 pub use figures::GroupFigures;
-pub use groups::Groups;
 /// The types that a [`Shard`] and a [`Loader`] return.
 pub use headwater_coordinator as coordinator;
 /// Kafka's requests, responses and record batches.
 pub use headwater_protocol as protocol;
 /// Offsets, epochs, ids and Kafka's error codes.
 pub use headwater_types as types;
-pub use record::Record;
 pub use streams::StreamsHeartbeatAnswer;
-pub use world::{GroupSettings, MigrationPolicy, News, Settings, StreamsSettings, Topic, World};
+pub use world::{GroupSettings, MigrationPolicy, Settings, StreamsSettings, Topic, World};
+
+use groups::GroupCoordinator;
 
 /// For our own crates. Any release may change it.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::all::{AllGroups, AnyApi, AnyEvent, AnyNews, AnyRecord, AnyResponse};
-    pub use crate::share::{Failures, ShareAnswer, ShareApi, ShareRecord, StateChange, Step};
+    pub use crate::api::{Api, Request, Response};
+    pub use crate::event::{CoordinatorEvent, News};
+    pub use crate::groups::GroupCoordinator;
+    pub use crate::record::Record;
+    pub use crate::share::{Failures, StateChange, Step};
     pub use crate::world::ShareSettings;
 }
 
-/// Serves the groups of one partition of `__consumer_offsets`.
-pub type Shard = headwater_coordinator::Shard<Groups>;
-
-/// Loads a [`Shard`].
-pub type Loader = headwater_coordinator::Loader<Groups>;
-
 /// The context of one step of a group.
-pub(crate) type Turn<'a> = headwater_coordinator::Turn<'a, Groups>;
+pub(crate) type Turn<'a> = headwater_coordinator::Turn<'a, GroupCoordinator>;

@@ -1,7 +1,7 @@
 //! Kafka's records of `__consumer_offsets`.
 //!
 //! A key begins with the record type, and a value with its version. We read every version that Kafka ever wrote, and
-//! write those that Apache Kafka 4.3.1 writes. The records of share groups are in `share/record.rs`.
+//! write those that Apache Kafka 4.3.1 writes.
 
 use crate::keep::kept_bytes;
 use bytes::Bytes;
@@ -18,6 +18,10 @@ use headwater_protocol::messages::group_record_keys::{
     ConsumerGroupKey, ConsumerGroupMemberKey, ConsumerGroupRegularExpressionKey, GroupMetadataKey,
     OffsetCommitKey,
 };
+use headwater_protocol::messages::share_group_records::{
+    ShareGroupCurrentMemberAssignmentValue, ShareGroupMemberMetadataValue, ShareGroupMetadataValue,
+    ShareGroupStatePartitionMetadataValue,
+};
 use headwater_protocol::messages::streams_group_records::{
     StreamsGroupCurrentMemberAssignmentValue, StreamsGroupMemberMetadataValue,
     StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMemberValue,
@@ -25,8 +29,8 @@ use headwater_protocol::messages::streams_group_records::{
 };
 use headwater_protocol::wire::{DecodeError, EncodeError, Reader, Writer};
 
-/// The record types of share groups (9 to 15), and a streams group type that no Kafka release writes (18).
-const OTHER_GROUPS: [i16; 8] = [9, 10, 11, 12, 13, 14, 15, 18];
+/// A share group type and a streams group type that the coordinator has no use for.
+const IGNORED_TYPES: [i16; 2] = [9, 18];
 
 /// Declares the enum and its codec: `variant(key, value) = kind`.
 macro_rules! records {
@@ -38,7 +42,7 @@ macro_rules! records {
         }
 
         impl Record {
-            /// Reads a record of the log; `None` for one of another kind of group.
+            /// Reads a record of the log; `None` for a type that the coordinator ignores.
             ///
             /// # Errors
             ///
@@ -56,7 +60,7 @@ macro_rules! records {
                     // Offsets were written under this kind before Kafka 0.9.
                     0 => Self::OffsetCommit(Message::decode(&mut key, 0)?, decode_value(value)?),
                     $($kind => Self::$variant(Message::decode(&mut key, 0)?, decode_value(value)?),)*
-                    kind if OTHER_GROUPS.contains(&kind) => return Ok(None),
+                    kind if IGNORED_TYPES.contains(&kind) => return Ok(None),
                     version => return Err(DecodeError::Version { message: "record key", version }),
                 }))
             }
@@ -136,6 +140,27 @@ records! {
     ) = 22,
     /// The topology of a streams group.
     StreamsGroupTopology(ConsumerGroupKey, StreamsGroupTopologyValue) = 23,
+    /// A share group member and its subscription.
+    ShareGroupMemberMetadata(ConsumerGroupMemberKey, ShareGroupMemberMetadataValue) = 10,
+    /// The epoch of a share group.
+    ShareGroupMetadata(ConsumerGroupKey, ShareGroupMetadataValue) = 11,
+    /// The epoch of its target assignment.
+    ShareGroupTargetAssignmentMetadata(
+        ConsumerGroupKey,
+        ConsumerGroupTargetAssignmentMetadataValue
+    ) = 12,
+    /// A member's target assignment.
+    ShareGroupTargetAssignmentMember(
+        ConsumerGroupMemberKey,
+        ConsumerGroupTargetAssignmentMemberValue
+    ) = 13,
+    /// The epoch and the partitions that were sent to a member.
+    ShareGroupCurrentMemberAssignment(
+        ConsumerGroupMemberKey,
+        ShareGroupCurrentMemberAssignmentValue
+    ) = 14,
+    /// The partitions that have a state at the share coordinator.
+    ShareGroupStatePartitionMetadata(ConsumerGroupKey, ShareGroupStatePartitionMetadataValue) = 15,
 }
 
 /// Chooses the version in which a value is written.
@@ -172,20 +197,20 @@ impl Written for StreamsGroupTargetAssignmentMetadataValue {}
 impl Written for StreamsGroupTargetAssignmentMemberValue {}
 impl Written for StreamsGroupCurrentMemberAssignmentValue {}
 impl Written for StreamsGroupTopologyValue {}
+impl Written for ShareGroupMemberMetadataValue {}
+impl Written for ShareGroupMetadataValue {}
+impl Written for ShareGroupCurrentMemberAssignmentValue {}
+impl Written for ShareGroupStatePartitionMetadataValue {}
 
 /// As in Kafka, bytes that a newer version adds after the known fields are ignored.
-pub(crate) fn decode_value<V: Message>(value: Option<Bytes>) -> Result<Option<V>, DecodeError> {
+fn decode_value<V: Message>(value: Option<Bytes>) -> Result<Option<V>, DecodeError> {
     let Some(value) = value else { return Ok(None) };
     let mut value = Reader::new(value);
     let version = value.i16()?;
     Ok(Some(V::decode(&mut value, version)?))
 }
 
-pub(crate) fn encode_at<T: Message>(
-    prefix: i16,
-    version: i16,
-    message: &T,
-) -> Result<Bytes, EncodeError> {
+fn encode_at<T: Message>(prefix: i16, version: i16, message: &T) -> Result<Bytes, EncodeError> {
     let mut writer = Writer::new();
     writer.i16(prefix);
     message.encode(&mut writer, version)?;

@@ -44,15 +44,6 @@ pub struct Topic {
     pub partitions: i32,
 }
 
-/// A notification of a change in the cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum News {
-    /// Topics were created, deleted or expanded. Groups recheck their subscribed topics.
-    TopicsChanged,
-    /// Topics were deleted, so their committed offsets must be deleted too.
-    TopicsDeleted(Vec<(TopicId, Str)>),
-}
-
 /// The overrides for one group. `None` means that the broker's setting applies.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct GroupSettings {

@@ -20,7 +20,7 @@ mod harness;
 
 use bytes::Bytes;
 use harness::{Cluster, Coordinator};
-use headwater_group::{Api, Response};
+use headwater_group::internal::{Api, Response};
 use headwater_protocol::Request;
 use headwater_protocol::header::{decode_response, encode_request};
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
@@ -37,7 +37,7 @@ use headwater_protocol::messages::offset_delete::{
 use headwater_protocol::messages::offset_fetch::{OffsetFetchRequest, OffsetFetchRequestGroup};
 use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use headwater_protocol::wire::{Reader, Str, Writer};
-use headwater_types::{ErrorCode, Ticket};
+use headwater_types::{ErrorCode, SplitMix64, Ticket};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, SystemTime};
@@ -154,14 +154,11 @@ apis! {
     DeleteGroups(DeleteGroupsRequest),
 }
 
-struct Random(u64);
+struct Random(SplitMix64);
 
 impl Random {
     fn below(&mut self, end: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 11) as usize % end
+        (self.0.draw() % end as u64) as usize
     }
 }
 
@@ -288,7 +285,7 @@ struct Client {
 
 /// Plays one history. Returns how many responses matched.
 fn play(oracle: &str, group: &Str, seed: u64) -> usize {
-    let mut random = Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+    let mut random = Random(SplitMix64::new(seed));
     let mut cluster = Cluster::with(&[("orders", 3)]);
     cluster.settings.group_initial_rebalance_delay_ms = 0;
     let mut coordinator = Coordinator::new(cluster);
@@ -300,7 +297,7 @@ fn play(oracle: &str, group: &Str, seed: u64) -> usize {
     for _ in 0..80 {
         let free = clients.iter().position(|client| client.asked.is_none());
         let Some(speaker) = free else { return alike };
-        let same = Random(random.0);
+        let same = Random(random.0.clone());
         let (version, for_kafka) = request(&mut random, group, &theirs, generation);
         let (_, for_us) = request(&mut { same }, group, &ours, generation);
         ask(&mut clients[speaker].stream, &for_kafka, version);

@@ -43,7 +43,7 @@ use crate::token_expiry::TokenExpiry;
 use crate::transactions::{BlockedPartitions, MarkerQueue, TransactionCounters, Verifications};
 use crate::unsynced::UnsyncedTopics;
 use arc_swap::ArcSwap;
-use headwater_group::internal::AllGroups;
+use headwater_group::internal::GroupCoordinator;
 use headwater_log::{Completion, LogIdentity};
 use headwater_metadata::config::{BrokerConfig, ServerConfig};
 use headwater_metadata::image::{BrokerImage, Image, TopicImage};
@@ -112,7 +112,7 @@ pub struct Node {
     pub(crate) refused_batches: RefusedBatches,
     pub(crate) schemas: SchemaValidation,
     pub(crate) waiting_producers: WaitingProducers,
-    pub(crate) groups: Coordinator<AllGroups>,
+    pub(crate) groups: Coordinator<GroupCoordinator>,
     pub(crate) member_ids: MemberIds,
     pub(crate) transactions: Coordinator<Transactions>,
     pub(crate) verifications: Verifications,
@@ -382,8 +382,8 @@ impl Node {
         self.groups.due(now)
     }
 
-    /// Does the due work of the groups in a partition of the offsets topic, as requested by an
-    /// [`Effect::Attend`](crate::Effect::Attend).
+    /// Does the due work of the groups in a partition of the offsets topic, as requested by
+    /// [`Due::Groups`](crate::Due::Groups).
     pub fn attend(&self, partition: i32, now: Now, out: &mut Outbox) {
         self.groups.attend(self, partition, now, out);
         // Start syncing the new records here, so that it does not depend on the caller.

@@ -3,8 +3,10 @@
 use super::member::{ClassicMember, kept_protocols};
 use super::{ClassicGroup, Phase, Step};
 use crate::api::{Caller, Response, refused_join};
+use crate::event::CoordinatorEvent;
 use crate::keep::kept;
-use crate::{Cause, Event, Groups, Removal, Settings, Turn};
+use crate::{Cause, Event, GroupCoordinator, Removal, Settings, Turn};
+use headwater_protocol::Refuse;
 use headwater_protocol::messages::join_group::{
     JoinGroupRequest, JoinGroupResponse, JoinGroupResponseMember,
 };
@@ -45,7 +47,7 @@ pub(crate) fn check_join(request: &JoinGroupRequest, settings: &Settings) -> Res
     }
 }
 
-impl Groups {
+impl GroupCoordinator {
     /// JoinGroup for an existing or new classic group.
     pub(crate) fn join_classic_group(
         &mut self,
@@ -54,6 +56,10 @@ impl Groups {
         caller: &Caller,
         request: JoinGroupRequest,
     ) {
+        if self.is_share_group(&request.group_id) {
+            let response = request.refused(ErrorCode::InconsistentGroupProtocol, None);
+            return turn.reply(ticket, Response::JoinGroup(response));
+        }
         let group_id = request.group_id.clone();
         let is_known = request.member_id.is_empty() || self.groups.contains_key(&*group_id);
         let checked = check_join(&request, turn.world.settings());
@@ -377,7 +383,7 @@ impl ClassicGroup {
     /// Removes a member that missed a deadline, and reports the removal.
     pub(super) fn expel(&mut self, step: &mut Step<'_, '_>, member_id: &Str, removal: Removal) {
         let (group, member) = (step.id.clone(), member_id.clone());
-        step.turn.tell(Event::MemberRemoved { group, member, removal });
+        step.turn.tell(CoordinatorEvent::Group(Event::MemberRemoved { group, member, removal }));
         self.remove(step, member_id, ErrorCode::UnknownMemberId);
     }
 

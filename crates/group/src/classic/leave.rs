@@ -2,13 +2,13 @@
 
 use super::{ClassicGroup, Phase, Step};
 use crate::api::Response;
-use crate::{Cause, Groups, Turn};
+use crate::{Cause, GroupCoordinator, Turn};
 use headwater_protocol::messages::leave_group::{
     LeaveGroupRequest, LeaveGroupResponse, MemberIdentity, MemberResponse,
 };
 use headwater_types::{ErrorCode, Ticket};
 
-impl Groups {
+impl GroupCoordinator {
     /// LeaveGroup for a classic group. The leaving members are in `members`, as in version 3 and later.
     pub(crate) fn leave_classic_group(
         &mut self,

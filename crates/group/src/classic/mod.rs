@@ -18,7 +18,7 @@ mod sync;
 
 use crate::api::Response;
 use crate::timer::Timer;
-use crate::{Cause, Groups, Settings, Turn};
+use crate::{Cause, GroupCoordinator, Settings, Turn};
 use headwater_coordinator::Timers;
 use headwater_protocol::messages::classic_group_records::GroupMetadataValue;
 use headwater_protocol::messages::join_group::JoinGroupResponse;
@@ -135,7 +135,7 @@ impl Step<'_, '_> {
     }
 }
 
-impl Groups {
+impl GroupCoordinator {
     /// Runs `act` on a classic group, and writes the group to the log if `act` requests that. Returns `None` if there
     /// is no such group.
     fn classic_step<T>(

@@ -2,6 +2,7 @@
 
 use super::member::refused_sync;
 use super::{ClassicGroup, InitialDelay, Phase, Step};
+use crate::event::CoordinatorEvent;
 use crate::{Cause, Event, Removal};
 use bytes::Bytes;
 use headwater_protocol::wire::Str;
@@ -28,7 +29,11 @@ impl ClassicGroup {
         // Report the rebalance only if some member still has to rejoin.
         if self.joining < self.members.len() {
             let (group, generation) = (step.id.clone(), self.generation);
-            step.turn.tell(Event::RebalanceBegun { group, generation, cause });
+            step.turn.tell(CoordinatorEvent::Group(Event::RebalanceBegun {
+                group,
+                generation,
+                cause,
+            }));
         }
         if matches!(self.phase, Phase::CompletingRebalance { .. }) {
             self.end_waiting_for_assignment(step);

@@ -3,15 +3,16 @@
 use super::member::refused_sync;
 use super::{ClassicGroup, Phase, Step};
 use crate::api::Response;
+use crate::event::CoordinatorEvent;
 use crate::keep::kept_bytes;
-use crate::{Cause, Event, Groups, Removal, Turn};
+use crate::{Cause, Event, GroupCoordinator, Removal, Turn};
 use bytes::Bytes;
 use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
 use std::collections::BTreeMap;
 
-impl Groups {
+impl GroupCoordinator {
     /// SyncGroup for a classic group.
     pub(crate) fn sync_classic_group(
         &mut self,
@@ -88,7 +89,11 @@ impl ClassicGroup {
         self.enter(Phase::Stable { sync_deadline_ms: Some(sync_deadline_ms) }, step.now);
         step.write = true;
         let (group, generation, members) = (step.id.clone(), self.generation, self.members.len());
-        step.turn.tell(Event::RebalanceDone { group, generation, members });
+        step.turn.tell(CoordinatorEvent::Group(Event::RebalanceDone {
+            group,
+            generation,
+            members,
+        }));
         let ids: Vec<Str> = self.members.keys().cloned().collect();
         for member_id in ids {
             let Some(member) = self.members.get_mut(&member_id) else { continue };

@@ -4,7 +4,8 @@ use super::ConsumerGroup;
 use super::state::{Member, by_topic};
 use super::target::assignor_of;
 use crate::api::{Api, Response};
-use crate::{Groups, Turn, World};
+use crate::groups::GroupRef;
+use crate::{GroupCoordinator, Turn, World};
 use headwater_protocol::messages::consumer_group_describe::{
     Assignment, ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribedGroup,
     Member as DescribedMember, TopicPartitions,
@@ -13,7 +14,7 @@ use headwater_protocol::messages::consumer_group_records::ConsumerGroupMemberMet
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket, TopicPartition};
 
-impl Groups {
+impl GroupCoordinator {
     /// ConsumerGroupDescribe.
     pub(crate) fn consumer_group_describe(
         &mut self,
@@ -26,18 +27,18 @@ impl Groups {
             let api = Api::ConsumerGroupDescribe(request);
             return turn.reply(ticket, api.refuse(ErrorCode::UnsupportedVersion));
         }
-        let groups = request.group_ids.into_iter().map(|group_id| match self.consumer(&group_id) {
-            Some(group) => group.describe(group_id, world),
-            None if group_id.is_empty() => DescribedGroup {
+        let groups = request.group_ids.into_iter().map(|group_id| match self.find(&group_id) {
+            Some(GroupRef::Consumer(group)) => group.describe(group_id, world),
+            _ if group_id.is_empty() => DescribedGroup {
                 group_id,
                 error_code: ErrorCode::InvalidGroupId.code(),
                 ..Default::default()
             },
-            None => {
+            found => {
                 // Kafka's texts, which its tools print.
-                let reason = match self.groups.contains_key(&group_id) {
-                    true => format!("Group {group_id} is not a consumer group."),
-                    false => format!("Group {group_id} not found."),
+                let reason = match found {
+                    Some(_) => format!("Group {group_id} is not a consumer group."),
+                    None => format!("Group {group_id} not found."),
                 };
                 DescribedGroup {
                     group_id,

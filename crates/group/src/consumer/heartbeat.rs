@@ -11,7 +11,7 @@ use crate::api::{Caller, Response};
 use crate::classic::java_address;
 use crate::groups::Members;
 use crate::record::Record;
-use crate::{Groups, Settings, Turn};
+use crate::{GroupCoordinator, Settings, Turn};
 use headwater_protocol::messages::consumer_group_heartbeat::{
     Assignment, ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, TopicPartitions,
 };
@@ -49,6 +49,8 @@ pub(super) enum Refusal {
     TooManyPatterns,
     #[error("there is no consumer group {0}")]
     UnknownGroup(Str),
+    #[error("Group {0} is not a consumer group.")]
+    ShareGroup(Str),
     #[error("{group} stays a classic group: {reason}")]
     NotUpgraded { group: Str, reason: &'static str },
     #[error("the group has {0} members, and may not have more")]
@@ -75,7 +77,9 @@ impl Refusal {
             Refusal::Invalid(_) => ErrorCode::InvalidRequest,
             Refusal::UnsupportedAssignor { .. } => ErrorCode::UnsupportedAssignor,
             Refusal::Pattern(_) | Refusal::TooManyPatterns => ErrorCode::InvalidRegularExpression,
-            Refusal::UnknownGroup(_) | Refusal::NotUpgraded { .. } => ErrorCode::GroupIdNotFound,
+            Refusal::UnknownGroup(_) | Refusal::ShareGroup(_) | Refusal::NotUpgraded { .. } => {
+                ErrorCode::GroupIdNotFound
+            }
             Refusal::Full(_) => ErrorCode::GroupMaxSizeReached,
             Refusal::UnknownMember(_) | Refusal::UnknownInstance(_) => ErrorCode::UnknownMemberId,
             Refusal::UnreleasedInstance { .. } => ErrorCode::UnreleasedInstanceId,
@@ -85,7 +89,7 @@ impl Refusal {
     }
 }
 
-impl Groups {
+impl GroupCoordinator {
     /// ConsumerGroupHeartbeat.
     pub(crate) fn consumer_group_heartbeat(
         &mut self,
@@ -94,13 +98,14 @@ impl Groups {
         caller: &Caller,
         request: ConsumerGroupHeartbeatRequest,
     ) {
-        let response =
-            check(&request, caller.api_version, turn.world.settings()).and_then(|()| match request
-                .member_epoch
-            {
-                LEAVES | WILL_BE_BACK => self.leave(turn, &request),
-                _ => self.stay(turn, caller, &request),
-            });
+        let checked = match self.is_share_group(&request.group_id) {
+            true => Err(Refusal::ShareGroup(request.group_id.clone())),
+            false => check(&request, caller.api_version, turn.world.settings()),
+        };
+        let response = checked.and_then(|()| match request.member_epoch {
+            LEAVES | WILL_BE_BACK => self.leave(turn, &request),
+            _ => self.stay(turn, caller, &request),
+        });
         let response = response.unwrap_or_else(|refusal| ConsumerGroupHeartbeatResponse {
             error_code: refusal.code().code(),
             error_message: Some(refusal.to_string().into()),
@@ -164,7 +169,7 @@ impl Groups {
     }
 
     /// The time until the member's next heartbeat, in ms. It is shorter while a new target assignment is being delayed;
-    /// see [`Groups::assign`].
+    /// see [`GroupCoordinator::assign`].
     fn next_heartbeat_ms(&self, turn: &Turn<'_>, group_id: &str) -> i32 {
         let own = turn.world.group_settings(group_id).consumer_heartbeat_interval_ms;
         let interval_ms = own.unwrap_or(turn.world.settings().group_consumer_heartbeat_interval_ms);

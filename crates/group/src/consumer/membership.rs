@@ -5,15 +5,16 @@ use super::reconcile::{CurrentAssignment, MemberState, Owned};
 use super::state::{current_value, target_value};
 use super::{ConsumerGroup, group_key, member_key};
 use crate::deadlines::Deadlines;
+use crate::event::CoordinatorEvent;
 use crate::record::Record;
 use crate::sweep::Sweep;
-use crate::{Event, Groups, Turn, World};
+use crate::{Event, GroupCoordinator, Turn, World};
 use headwater_protocol::messages::group_record_keys::ConsumerGroupRegularExpressionKey;
 use headwater_protocol::wire::Str;
 use headwater_types::Now;
 use std::collections::BTreeSet;
 
-impl Groups {
+impl GroupCoordinator {
     /// Removes members from a group, and reassigns their partitions.
     pub(super) fn remove_members(
         &mut self,
@@ -135,7 +136,7 @@ impl Groups {
             sweep.extend(member_tombstones(group_id, id));
             gone.insert(id.clone());
             let (group, member) = (group_id.clone(), id.clone());
-            turn.tell(Event::MemberRemoved { group, member, removal });
+            turn.tell(CoordinatorEvent::Group(Event::MemberRemoved { group, member, removal }));
         }
         let are_all = late.peek().is_none();
         drop(late);

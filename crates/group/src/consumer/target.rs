@@ -8,7 +8,7 @@ use super::state::{current_value, target_value};
 use super::{ConsumerGroup, group_key, member_key};
 use crate::metadata_hash::hash_of_topics;
 use crate::record::Record;
-use crate::{Groups, Settings, Turn, World};
+use crate::{GroupCoordinator, Settings, Turn, World};
 use headwater_protocol::messages::consumer_group_records::{
     ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionValue,
     ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataValue,
@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, BTreeSet};
 /// thousand.
 const RESOLVE_INTERVAL_MS: u64 = 10_000;
 
-impl Groups {
+impl GroupCoordinator {
     /// Bumps the group epoch if the subscribed topics have changed, or if `changed` says that the members have.
     pub(super) fn look_at_topics(&mut self, turn: &mut Turn<'_>, group_id: &Str, changed: bool) {
         let Some(group) = self.consumer_mut(group_id) else { return };

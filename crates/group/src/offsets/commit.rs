@@ -1,9 +1,9 @@
 //! OffsetCommit, and TxnOffsetCommit after its conversion to an OffsetCommit.
 
 use crate::api::{Caller, Response};
-use crate::groups::{Group, Members};
+use crate::groups::GroupRef;
 use crate::record::Record;
-use crate::{Groups, Turn};
+use crate::{GroupCoordinator, Turn};
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::classic_group_records::OffsetCommitValue;
 use headwater_protocol::messages::group_record_keys::OffsetCommitKey;
@@ -16,7 +16,7 @@ use headwater_types::{ErrorCode, Ticket};
 /// The first version that supports consumer groups, and gets `GROUP_ID_NOT_FOUND` for a missing group.
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
 
-impl Groups {
+impl GroupCoordinator {
     /// OffsetCommit: commits each partition's offset, or reports an error for that partition.
     pub(crate) fn offset_commit(
         &mut self,
@@ -80,16 +80,11 @@ impl Groups {
         if turn.is_transactional() {
             return self.check_transactional_commit(request);
         }
-        match self.groups.get(&*request.group_id) {
-            Some(Group { members: Members::Classic(_), .. }) => {
-                self.check_classic_commit(turn, request)
-            }
-            Some(Group { members: Members::Consumer(group), .. }) => {
-                group.check_commit(request, caller.api_version)
-            }
-            Some(Group { members: Members::Streams(group), .. }) => {
-                group.check_commit(request, caller.api_version)
-            }
+        match self.find(&request.group_id) {
+            Some(GroupRef::Classic(_)) => self.check_classic_commit(turn, request),
+            Some(GroupRef::Consumer(group)) => group.check_commit(request, caller.api_version),
+            Some(GroupRef::Streams(group)) => group.check_commit(request, caller.api_version),
+            Some(GroupRef::Share(_)) => Err(ErrorCode::GroupIdNotFound),
             // The first commit of a client that uses the group only to store offsets.
             None if request.generation_id_or_member_epoch < 0 => Ok(()),
             None if caller.api_version >= GROUP_ID_NOT_FOUND_FROM => {
@@ -104,14 +99,15 @@ impl Groups {
     fn check_transactional_commit(&self, request: &OffsetCommitRequest) -> Result<(), ErrorCode> {
         let has_generation = request.generation_id_or_member_epoch >= 0;
         let has_member = !request.member_id.is_empty() || request.group_instance_id.is_some();
-        let checked = match self.groups.get(&*request.group_id).map(|group| &group.members) {
+        let checked = match self.find(&request.group_id) {
             _ if request.group_id.is_empty() => Err(ErrorCode::InvalidGroupId),
+            Some(GroupRef::Share(_)) => Err(ErrorCode::GroupIdNotFound),
             None if has_generation => Err(ErrorCode::IllegalGeneration),
             None => Ok(()),
             Some(_) if !has_generation && !has_member => Ok(()),
-            Some(Members::Classic(group)) => group.check_commit(request),
-            Some(Members::Consumer(group)) => group.check_commit(request, GROUP_ID_NOT_FOUND_FROM),
-            Some(Members::Streams(group)) => group.check_commit(request, GROUP_ID_NOT_FOUND_FROM),
+            Some(GroupRef::Classic(group)) => group.check_commit(request),
+            Some(GroupRef::Consumer(group)) => group.check_commit(request, GROUP_ID_NOT_FOUND_FROM),
+            Some(GroupRef::Streams(group)) => group.check_commit(request, GROUP_ID_NOT_FOUND_FROM),
         };
         match checked {
             // The sender is a member of this generation. The next owner waits for the end of the transaction.

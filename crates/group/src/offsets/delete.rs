@@ -2,8 +2,8 @@
 
 use super::Pending;
 use crate::api::{Api, Response};
-use crate::groups::Members;
-use crate::{Groups, Turn};
+use crate::groups::GroupRef;
+use crate::{GroupCoordinator, Turn};
 use headwater_protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestTopic, OffsetDeleteResponse,
     OffsetDeleteResponsePartition, OffsetDeleteResponseTopic,
@@ -11,7 +11,7 @@ use headwater_protocol::messages::offset_delete::{
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket};
 
-impl Groups {
+impl GroupCoordinator {
     /// OffsetDelete: deletes the offsets of topics that no member subscribes to.
     pub(crate) fn offset_delete(
         &mut self,
@@ -19,13 +19,13 @@ impl Groups {
         ticket: Ticket,
         request: OffsetDeleteRequest,
     ) {
-        let refusal = match self.groups.get(&*request.group_id).map(|group| &group.members) {
-            None => Some(ErrorCode::GroupIdNotFound),
+        let refusal = match self.find(&request.group_id) {
+            Some(GroupRef::Share(_)) | None => Some(ErrorCode::GroupIdNotFound),
             // The subscriptions of members that are not consumers are unknown.
-            Some(Members::Classic(group)) if !group.is_empty() && !group.is_of_consumers() => {
+            Some(GroupRef::Classic(group)) if !group.is_empty() && !group.is_of_consumers() => {
                 Some(ErrorCode::NonEmptyGroup)
             }
-            Some(Members::Classic(_) | Members::Consumer(_) | Members::Streams(_)) => None,
+            Some(GroupRef::Classic(_) | GroupRef::Consumer(_) | GroupRef::Streams(_)) => None,
         };
         if let Some(error) = refusal {
             return turn.reply(ticket, Api::OffsetDelete(request).refuse(error));

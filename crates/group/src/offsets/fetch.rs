@@ -5,8 +5,8 @@
 
 use super::{CommittedOffset, Offsets, Pending};
 use crate::api::Response;
-use crate::groups::Members;
-use crate::{Groups, Turn, World};
+use crate::groups::GroupRef;
+use crate::{GroupCoordinator, Turn, World};
 use headwater_protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics, OffsetFetchResponse,
     OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics,
@@ -14,7 +14,7 @@ use headwater_protocol::messages::offset_fetch::{
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Ticket, Uuid};
 
-impl Groups {
+impl GroupCoordinator {
     /// OffsetFetch, for any number of groups.
     pub(crate) fn offset_fetch(
         &self,
@@ -40,19 +40,19 @@ impl Groups {
     ) -> OffsetFetchResponseGroup {
         let mut answer =
             OffsetFetchResponseGroup { group_id: request.group_id.clone(), ..Default::default() };
-        let group = self.groups.get(&*request.group_id);
         let (member_id, epoch) = (request.member_id.as_deref(), request.member_epoch);
-        let checked = match group.map(|group| &group.members) {
-            Some(Members::Consumer(members)) => members.check_fetch(member_id, epoch),
-            Some(Members::Streams(members)) => members.check_fetch(member_id, epoch),
-            Some(Members::Classic(_)) | None => Ok(()),
+        let checked = match self.find(&request.group_id) {
+            Some(GroupRef::Consumer(members)) => members.check_fetch(member_id, epoch),
+            Some(GroupRef::Streams(members)) => members.check_fetch(member_id, epoch),
+            Some(GroupRef::Share(_)) => Err(ErrorCode::GroupIdNotFound),
+            Some(GroupRef::Classic(_)) | None => Ok(()),
         };
         if let Err(error) = checked {
             answer.error_code = error.code();
             return answer;
         }
         let none = Offsets::default();
-        let offsets = group.map_or(&none, |group| &group.offsets);
+        let offsets = self.groups.get(&request.group_id).map_or(&none, |group| &group.offsets);
         answer.topics = match &request.topics {
             Some(topics) => topics.iter().map(|topic| offsets.answer_for(topic)).collect(),
             None => offsets.answer_for_all(world),

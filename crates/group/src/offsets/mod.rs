@@ -8,7 +8,7 @@ mod pending;
 
 pub(crate) use pending::Pending;
 
-use crate::groups::Groups;
+use crate::groups::GroupCoordinator;
 use crate::keep::kept;
 use crate::record::Record;
 use headwater_protocol::messages::classic_group_records::OffsetCommitValue;
@@ -110,7 +110,7 @@ impl CommittedOffset {
     }
 }
 
-impl Groups {
+impl GroupCoordinator {
     /// Stores or removes an offset, and returns the record that undoes the change.
     pub(crate) fn apply_offset(
         &mut self,

@@ -1,24 +1,22 @@
 //! Administrators' requests: listing, describing and deleting share groups, and resetting and deleting their offsets.
 
-use super::api::{Refusal, ShareAnswer};
 use super::assignor;
 use super::changes::{Failures, Step, Steps};
+use super::refusal::Refusal;
 use super::state::{Member, ShareGroup, group_tombstones, partitions_of};
-use crate::admin::passes_filters;
-use crate::all::{AllGroups, AnyResponse, AnyTurn};
+use crate::api::Response;
 use crate::consumer::by_topic;
 use crate::keep::kept;
-use crate::{Response, World};
+use crate::{GroupCoordinator, Turn, World};
 use headwater_protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse,
     AlterShareGroupOffsetsResponsePartition, AlterShareGroupOffsetsResponseTopic,
 };
-use headwater_protocol::messages::delete_groups::{DeletableGroupResult, DeleteGroupsResponse};
 use headwater_protocol::messages::delete_share_group_offsets::{
     DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse,
     DeleteShareGroupOffsetsResponseTopic,
 };
-use headwater_protocol::messages::list_groups::{ListGroupsRequest, ListedGroup};
+use headwater_protocol::messages::list_groups::ListedGroup;
 use headwater_protocol::messages::share_group_describe::{
     Assignment, DescribedGroup, Member as DescribedMember, TopicPartitions,
 };
@@ -26,20 +24,25 @@ use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, PartitionIndex, Ticket, TopicId, TopicPartition};
 use std::collections::{BTreeMap, BTreeSet};
 
-impl AllGroups {
-    pub(crate) fn list_share_groups(&self, request: &ListGroupsRequest) -> Vec<ListedGroup> {
-        let listed = self.share_figures().map(|(group_id, state, _)| ListedGroup {
+impl GroupCoordinator {
+    pub(crate) fn listed_share_groups(&self) -> impl Iterator<Item = ListedGroup> {
+        self.share_figures().map(|(group_id, state, _)| ListedGroup {
             group_id: group_id.clone(),
             protocol_type: Str::from_static("share"),
             group_state: Str::from_static(state),
             group_type: Str::from_static("share"),
             ..Default::default()
-        });
-        listed.filter(|group| passes_filters(request, group)).collect()
+        })
     }
 
-    pub(super) fn describe(&self, world: &dyn World, group_id: &Str) -> DescribedGroup {
-        match check_id(group_id).and_then(|()| self.existing(group_id)) {
+    /// ShareGroupDescribe.
+    pub(crate) fn share_group_describe(&self, turn: &mut Turn<'_>, ticket: Ticket, ids: &[Str]) {
+        let groups = ids.iter().map(|id| self.describe_share_group(turn.world, id)).collect();
+        turn.reply(ticket, Response::ShareGroupDescribe(groups));
+    }
+
+    fn describe_share_group(&self, world: &dyn World, group_id: &Str) -> DescribedGroup {
+        match check_id(group_id).and_then(|()| self.share_group(group_id)) {
             Ok(group) => DescribedGroup {
                 group_id: group_id.clone(),
                 group_state: Str::from_static(group.state()),
@@ -58,29 +61,48 @@ impl AllGroups {
         }
     }
 
-    /// The group's partitions, including those being initialised, because they keep their state if a reset fails.
-    pub(super) fn partitions(&self, group_id: &str) -> Vec<TopicPartition> {
-        let known = self.share(group_id).map(ShareGroup::known).unwrap_or_default();
-        known.initialized.union(&known.initializing).copied().collect()
+    /// Lists each group's partitions, including those being initialised, because they keep their state if a reset fails.
+    pub(crate) fn share_group_partitions(
+        &self,
+        turn: &mut Turn<'_>,
+        ticket: Ticket,
+        ids: Vec<Str>,
+    ) {
+        let groups = ids.into_iter().map(|group_id| {
+            let known = self.share_group(&group_id).map(ShareGroup::known).unwrap_or_default();
+            (group_id, Ok(known.initialized.union(&known.initializing).copied().collect()))
+        });
+        turn.reply(ticket, Response::ShareGroupPartitions(groups.collect()));
     }
 
     /// AlterShareGroupOffsets. It creates a missing group. An offset of -1 leaves the start to `share.auto.offset.reset`.
-    pub(super) fn alter_offsets(
+    pub(crate) fn alter_share_group_offsets(
         &mut self,
-        turn: &mut AnyTurn<'_>,
+        turn: &mut Turn<'_>,
+        ticket: Ticket,
+        request: &AlterShareGroupOffsetsRequest,
+    ) {
+        if let Err(refusal) = self.begin_offsets_reset(turn, ticket, request) {
+            turn.reply(ticket, Response::AlterShareGroupOffsets(refusal.response_to(request)));
+        }
+    }
+
+    fn begin_offsets_reset(
+        &mut self,
+        turn: &mut Turn<'_>,
         ticket: Ticket,
         request: &AlterShareGroupOffsetsRequest,
     ) -> Result<(), Refusal> {
         let (group_id, world) = (&request.group_id, turn.world);
         check_id(group_id)?;
-        let group = self.existing_or_free(turn, group_id)?;
+        let group = self.share_group_or_free(turn, group_id)?;
         group.map_or(Ok(()), check_idle)?;
         let deleting = group.map(|it| it.known().deleting).unwrap_or_default();
         let (starts, answer) = check_starts(world, request);
         let mut steps = Steps::new();
         if !starts.is_empty() {
             // A new epoch replaces the state, and fences its writers.
-            let state_epoch = self.begin_epoch(turn, group_id);
+            let state_epoch = self.bump_share_epoch(turn, group_id);
             let topics: BTreeSet<TopicId> = starts.keys().map(|it| it.topic).collect();
             steps = deletions(world, topics.intersection(&deleting));
             steps.extend(starts.iter().map(|(&partition, &start)| match start {
@@ -94,21 +116,32 @@ impl AllGroups {
                 known.resetting.retain(|partition| starts.get(partition) != Some(&-1));
             });
         }
-        let answer = ShareAnswer::AlterOffsets(answer).into();
+        let answer = Response::AlterShareGroupOffsets(answer);
         self.begin_change(turn, [(kept(group_id), steps)].into(), Some((ticket, answer)));
         Ok(())
     }
 
     /// DeleteShareGroupOffsets.
-    pub(super) fn delete_offsets(
+    pub(crate) fn delete_share_group_offsets(
         &mut self,
-        turn: &mut AnyTurn<'_>,
+        turn: &mut Turn<'_>,
+        ticket: Ticket,
+        request: &DeleteShareGroupOffsetsRequest,
+    ) {
+        if let Err(refusal) = self.begin_offsets_deletion(turn, ticket, request) {
+            turn.reply(ticket, Response::DeleteShareGroupOffsets(refusal.response_to(request)));
+        }
+    }
+
+    fn begin_offsets_deletion(
+        &mut self,
+        turn: &mut Turn<'_>,
         ticket: Ticket,
         request: &DeleteShareGroupOffsetsRequest,
     ) -> Result<(), Refusal> {
         let group_id = &request.group_id;
         check_id(group_id)?;
-        let group = self.existing(group_id)?;
+        let group = self.share_group(group_id)?;
         check_idle(group)?;
         let (known, mut topics) = (group.known().topics(), BTreeSet::new());
         let mut answer = DeleteShareGroupOffsetsResponse::default();
@@ -134,41 +167,27 @@ impl AllGroups {
             answer.responses.push(result);
         }
         let steps = self.mark_deleting(turn, group_id, &topics);
-        let answer = ShareAnswer::DeleteOffsets(answer).into();
+        let answer = Response::DeleteShareGroupOffsets(answer);
         self.begin_change(turn, [(kept(group_id), steps)].into(), Some((ticket, answer)));
         Ok(())
     }
 
-    /// DeleteGroups, for groups of all kinds. A share group is removed after its share state is deleted.
-    pub(crate) fn delete_groups(&mut self, turn: &mut AnyTurn<'_>, ticket: Ticket, ids: &[Str]) {
-        let (shares, others): (Vec<Str>, Vec<Str>) =
-            ids.iter().cloned().partition(|id| self.is_share_group(id));
-        let (mut results, mut steps) = (Vec::new(), BTreeMap::new());
-        self.lend(turn, |groups, turn| results = groups.delete_each(turn, &others));
-        for group_id in shares {
-            let topics = self
-                .existing(&group_id)
-                .and_then(|group| check_idle(group).map(|()| group.known().topics()));
-            let error = match topics {
-                Ok(topics) => {
-                    steps.insert(kept(&group_id), self.mark_deleting(turn, &group_id, &topics));
-                    ErrorCode::None
-                }
-                Err(refusal) => refusal.code(),
-            };
-            results.push(DeletableGroupResult {
-                group_id,
-                error_code: error.code(),
-                ..Default::default()
-            });
-        }
-        let answer = Response::DeleteGroups(DeleteGroupsResponse { results, ..Default::default() });
-        self.begin_change(turn, steps, Some((ticket, AnyResponse::Group(answer))));
+    /// Marks all topics of an empty share group as deleting, and returns the steps that delete their state. The group is
+    /// removed after these steps.
+    pub(crate) fn begin_share_group_deletion(
+        &mut self,
+        turn: &mut Turn<'_>,
+        group_id: &Str,
+    ) -> Result<Steps, ErrorCode> {
+        let group = self.share_group(group_id).map_err(|refusal| refusal.code())?;
+        check_idle(group).map_err(|refusal| refusal.code())?;
+        let topics = group.known().topics();
+        Ok(self.mark_deleting(turn, group_id, &topics))
     }
 
     fn mark_deleting(
         &mut self,
-        turn: &mut AnyTurn<'_>,
+        turn: &mut Turn<'_>,
         group_id: &Str,
         topics: &BTreeSet<TopicId>,
     ) -> Steps {
@@ -178,33 +197,32 @@ impl AllGroups {
 
     /// Completes a request after its steps for `groups` have ended: adds their errors to the response, and removes
     /// deleted groups.
-    pub(super) fn complete(
+    pub(super) fn complete_share_request(
         &mut self,
-        turn: &mut AnyTurn<'_>,
-        answer: &mut AnyResponse,
+        turn: &mut Turn<'_>,
+        answer: &mut Response,
         groups: &BTreeSet<Str>,
         failures: &Failures,
     ) {
         match answer {
-            AnyResponse::Group(Response::DeleteGroups(answer)) => {
+            Response::DeleteGroups(answer) => {
                 for result in answer.results.iter_mut().filter(|it| groups.contains(&it.group_id)) {
                     match failures.get(&result.group_id).and_then(|it| it.values().next()) {
                         Some(error) => result.error_code = error.code(),
                         None => {
                             for tombstone in group_tombstones(&result.group_id) {
-                                self.emit(turn, tombstone);
+                                turn.emit(self, tombstone);
                             }
                         }
                     }
                 }
             }
-            AnyResponse::Share(answer) => failures.values().for_each(|it| add_errors(answer, it)),
-            AnyResponse::Group(_) => {}
+            _ => failures.values().for_each(|it| add_errors(answer, it)),
         }
     }
 }
 
-fn add_errors(answer: &mut ShareAnswer, failed: &BTreeMap<TopicId, ErrorCode>) {
+fn add_errors(answer: &mut Response, failed: &BTreeMap<TopicId, ErrorCode>) {
     let add = |topic: TopicId, code: &mut i16, message: &mut Option<Str>| {
         if let Some(error) = failed.get(&topic)
             && *code == ErrorCode::None.code()
@@ -217,19 +235,19 @@ fn add_errors(answer: &mut ShareAnswer, failed: &BTreeMap<TopicId, ErrorCode>) {
         }
     };
     match answer {
-        ShareAnswer::AlterOffsets(answer) => {
+        Response::AlterShareGroupOffsets(answer) => {
             for topic in &mut answer.responses {
                 for it in &mut topic.partitions {
                     add(topic.topic_id, &mut it.error_code, &mut it.error_message);
                 }
             }
         }
-        ShareAnswer::DeleteOffsets(answer) => {
+        Response::DeleteShareGroupOffsets(answer) => {
             for it in &mut answer.responses {
                 add(it.topic_id, &mut it.error_code, &mut it.error_message);
             }
         }
-        ShareAnswer::Heartbeat(_) | ShareAnswer::Describe(_) | ShareAnswer::Partitions(_) => {}
+        _ => {}
     }
 }
 

@@ -8,10 +8,13 @@
 //! a change that arrive after those of a later one.
 
 use super::state::{Known, ShareGroup, partitions_of};
-use super::{ShareGroups, ShareRecord, Timer};
-use crate::all::{AllGroups, AnyEvent, AnyResponse, AnyTurn};
+use super::{ShareGroups, Timer};
+use crate::api::Response;
 use crate::consumer::group_key;
+use crate::event::CoordinatorEvent;
 use crate::keep::kept;
+use crate::record::Record;
+use crate::{GroupCoordinator, Turn};
 use headwater_coordinator::Replies;
 use headwater_protocol::wire::Str;
 use headwater_types::{ErrorCode, Now, Ticket, TopicId, TopicPartition};
@@ -64,12 +67,12 @@ pub type Failures = BTreeMap<Str, BTreeMap<TopicId, ErrorCode>>;
 pub(super) struct Change {
     steps: BTreeMap<Str, Steps>,
     /// The waiting request, with its response if all steps succeed. `None` if a heartbeat began the change.
-    request: Option<(Ticket, AnyResponse)>,
+    request: Option<(Ticket, Response)>,
 }
 
-impl AllGroups {
+impl GroupCoordinator {
     /// Begins to initialise the subscribed partitions that need it.
-    pub(super) fn initialize_partitions(&mut self, turn: &mut AnyTurn<'_>, group_id: &Str) {
+    pub(super) fn initialize_share_partitions(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.shares.groups.get_mut(group_id) else { return };
         let (now_ms, world) = (turn.now.monotonic_ms, turn.world);
         let verifies = now_ms >= group.verify_ms;
@@ -113,7 +116,7 @@ impl AllGroups {
     /// Writes the group's partitions, if `update` or a deleted topic has changed them.
     pub(super) fn update_known(
         &mut self,
-        turn: &mut AnyTurn<'_>,
+        turn: &mut Turn<'_>,
         group_id: &Str,
         update: impl FnOnce(&mut Known),
     ) {
@@ -122,21 +125,24 @@ impl AllGroups {
         update(&mut known);
         let value = known.value(turn.world);
         if value != group.partitions.clone().unwrap_or_default() {
-            self.emit(turn, ShareRecord::Partitions(group_key(group_id), Some(value)));
+            turn.emit(
+                self,
+                Record::ShareGroupStatePartitionMetadata(group_key(group_id), Some(value)),
+            );
         }
     }
 
     /// Starts a change. The groups must have no other change in flight, and the steps must cover all partitions of a
-    /// topic that is marked as deleting.
-    pub(super) fn begin_change(
+    /// topic that is marked as deleting. A change without steps finishes at once.
+    pub(crate) fn begin_change(
         &mut self,
-        turn: &mut AnyTurn<'_>,
+        turn: &mut Turn<'_>,
         steps: BTreeMap<Str, Steps>,
-        request: Option<(Ticket, AnyResponse)>,
+        request: Option<(Ticket, Response)>,
     ) {
         let with_steps = steps.iter().find(|(_, steps)| !steps.is_empty());
         let Some(settings) = with_steps.map(|(id, _)| turn.world.share_settings(id)) else {
-            return self.finish(turn, Change { steps, request }, &Failures::new());
+            return self.finish_change(turn, Change { steps, request }, &Failures::new());
         };
         let shares = &mut self.shares;
         let number = shares.next_change;
@@ -150,24 +156,24 @@ impl AllGroups {
         shares
             .timers
             .remind(Timer::Change(number), turn.now.monotonic_ms.saturating_add(timeout_ms));
-        turn.effect(AnyEvent::ChangeStates(StateChange { number, steps: steps.clone() }));
+        turn.effect(CoordinatorEvent::ChangeStates(StateChange { number, steps: steps.clone() }));
         shares.changes.insert(number, Change { steps, request });
     }
 
     /// Completes a change. The notification is ignored if the change has timed out.
-    pub(crate) fn end_change(&mut self, turn: &mut AnyTurn<'_>, number: u64, failures: &Failures) {
+    pub(crate) fn end_change(&mut self, turn: &mut Turn<'_>, number: u64, failures: &Failures) {
         if let Some(change) = self.shares.take_change(number) {
-            self.finish(turn, change, failures);
+            self.finish_change(turn, change, failures);
         }
     }
 
-    pub(super) fn time_out_change(&mut self, turn: &mut AnyTurn<'_>, number: u64) {
+    pub(super) fn time_out_change(&mut self, turn: &mut Turn<'_>, number: u64) {
         if let Some((ticket, answer)) = self.shares.cancel_change(turn.now, number) {
             turn.reply(ticket, answer);
         }
     }
 
-    fn finish(&mut self, turn: &mut AnyTurn<'_>, change: Change, failures: &Failures) {
+    fn finish_change(&mut self, turn: &mut Turn<'_>, change: Change, failures: &Failures) {
         for (group_id, mut steps) in change.steps.clone() {
             if let Some(failed) = failures.get(&group_id) {
                 steps.retain(|partition, _| !failed.contains_key(&partition.topic));
@@ -185,12 +191,12 @@ impl AllGroups {
             });
             // An admin request needs no epoch bump: the group is empty, and its next member bumps the epoch.
             if has_more && change.request.is_none() {
-                self.begin_epoch(turn, &group_id);
+                self.bump_share_epoch(turn, &group_id);
             }
         }
         if let Some((ticket, mut answer)) = change.request {
             let groups: BTreeSet<Str> = change.steps.into_keys().collect();
-            self.complete(turn, &mut answer, &groups, failures);
+            self.complete_share_request(turn, &mut answer, &groups, failures);
             turn.reply(ticket, answer);
         }
     }
@@ -204,18 +210,18 @@ impl ShareGroups {
     }
 
     /// Cancels the changes that a rolled-back turn began, because its effects are dropped.
-    pub(super) fn cancel_changes_of_turn(&mut self, now: Now) -> Replies<AnyResponse> {
+    pub(super) fn cancel_changes_of_turn(&mut self, now: Now) -> Replies<Response> {
         let numbers = self.first_change_of_turn..self.next_change;
         numbers.filter_map(|number| self.cancel_change(now, number)).collect()
     }
 
-    pub fn abandon(self) -> impl Iterator<Item = (Ticket, AnyResponse)> {
+    pub fn abandon(self) -> impl Iterator<Item = (Ticket, Response)> {
         let requests = self.changes.into_values().filter_map(|change| change.request);
         requests.map(|(ticket, answer)| (ticket, answer.failed(ErrorCode::NotCoordinator)))
     }
 
     /// Cancels a change, and returns the error response for its waiting request.
-    fn cancel_change(&mut self, now: Now, number: u64) -> Option<(Ticket, AnyResponse)> {
+    fn cancel_change(&mut self, now: Now, number: u64) -> Option<(Ticket, Response)> {
         let change = self.take_change(number)?;
         change.steps.keys().for_each(|group_id| self.retry_later(now, group_id));
         let (ticket, answer) = change.request?;

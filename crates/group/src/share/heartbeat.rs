@@ -2,16 +2,18 @@
 //!
 //! All checks come before the first record, so a rejected request changes nothing.
 
-use super::api::Refusal;
+use super::Timer;
 use super::assignor::{self, Candidate};
+use super::refusal::Refusal;
 use super::state::{Member, ShareGroup, member_tombstones};
-use super::{ShareRecord, Timer};
-use crate::all::{AllGroups, AnyTurn};
+use crate::api::Response;
 use crate::classic::java_address;
 use crate::consumer::{by_topic, group_key, member_key, target_value};
+use crate::event::CoordinatorEvent;
 use crate::keep::kept;
 use crate::metadata_hash::hash_of_topics;
-use crate::{Caller, Event, Removal};
+use crate::record::Record;
+use crate::{Caller, Event, GroupCoordinator, Removal, Turn};
 use headwater_protocol::messages::consumer_group_records::ConsumerGroupTargetAssignmentMetadataValue;
 use headwater_protocol::messages::share_group_heartbeat::{
     Assignment, ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse, TopicPartitions,
@@ -21,6 +23,7 @@ use headwater_protocol::messages::share_group_records::{
     TopicPartitions as CurrentTopicPartitions,
 };
 use headwater_protocol::wire::Str;
+use headwater_types::Ticket;
 use std::collections::BTreeSet;
 
 /// `MemberEpoch` of a member that joins.
@@ -41,23 +44,36 @@ const WAITING_INTERVAL_MS: i32 = 250;
 /// The approximate size limit of the tombstones that one step writes for expired members.
 const REMOVED_BYTES_MAX: usize = 256 << 10;
 
-impl AllGroups {
-    pub(super) fn heartbeat(
+impl GroupCoordinator {
+    /// ShareGroupHeartbeat.
+    pub(crate) fn share_group_heartbeat(
         &mut self,
-        turn: &mut AnyTurn<'_>,
+        turn: &mut Turn<'_>,
+        ticket: Ticket,
+        caller: &Caller,
+        request: &ShareGroupHeartbeatRequest,
+    ) {
+        let response = self.try_share_heartbeat(turn, caller, request);
+        let response = response.unwrap_or_else(|refusal| refusal.response_to(request));
+        turn.reply(ticket, Response::ShareGroupHeartbeat(response));
+    }
+
+    fn try_share_heartbeat(
+        &mut self,
+        turn: &mut Turn<'_>,
         caller: &Caller,
         request: &ShareGroupHeartbeatRequest,
     ) -> Result<ShareGroupHeartbeatResponse, Refusal> {
         check(request)?;
         let (group_id, member_id) = (&request.group_id, &request.member_id);
         if request.member_epoch != LEAVES {
-            self.admit(turn, request)?;
-            return Ok(self.stay(turn, caller, request));
+            self.admit_to_share_group(turn, request)?;
+            return Ok(self.stay_in_share_group(turn, caller, request));
         }
-        if !self.existing(group_id)?.members.contains_key(member_id) {
+        if !self.share_group(group_id)?.members.contains_key(member_id) {
             return Err(Refusal::UnknownMember(member_id.clone()));
         }
-        self.remove_members(turn, group_id, std::slice::from_ref(member_id));
+        self.remove_share_members(turn, group_id, std::slice::from_ref(member_id));
         Ok(ShareGroupHeartbeatResponse {
             member_id: Some(member_id.clone()),
             member_epoch: LEAVES,
@@ -65,15 +81,15 @@ impl AllGroups {
         })
     }
 
-    fn admit(
+    fn admit_to_share_group(
         &self,
-        turn: &AnyTurn<'_>,
+        turn: &Turn<'_>,
         request: &ShareGroupHeartbeatRequest,
     ) -> Result<(), Refusal> {
         let (group_id, named) = (&request.group_id, request.member_epoch);
         let group = match named {
-            JOINS => self.existing_or_free(turn, group_id)?,
-            _ => Some(self.existing(group_id)?),
+            JOINS => self.share_group_or_free(turn, group_id)?,
+            _ => Some(self.share_group(group_id)?),
         };
         let Some(group) = group else { return Ok(()) };
         let max_size = turn.world.share_settings(group_id).max_size;
@@ -94,26 +110,29 @@ impl AllGroups {
         }
     }
 
-    fn stay(
+    fn stay_in_share_group(
         &mut self,
-        turn: &mut AnyTurn<'_>,
+        turn: &mut Turn<'_>,
         caller: &Caller,
         request: &ShareGroupHeartbeatRequest,
     ) -> ShareGroupHeartbeatResponse {
         let (group_id, member_id) = (&request.group_id, &request.member_id);
-        let member = self.member(group_id, member_id);
+        let member = self.share_member(group_id, member_id);
         let has_missed_answer = member.is_some_and(|it| it.epoch() != request.member_epoch);
         let before = member.and_then(|it| it.metadata.as_ref());
         let metadata = metadata_after(before, caller, request);
         let resubscribes =
             before.is_none_or(|it| it.subscribed_topic_names != metadata.subscribed_topic_names);
         if before != Some(&metadata) {
-            self.emit(turn, ShareRecord::Member(member_key(group_id, member_id), Some(metadata)));
+            turn.emit(
+                self,
+                Record::ShareGroupMemberMetadata(member_key(group_id, member_id), Some(metadata)),
+            );
         }
-        self.check_topics(turn, group_id, resubscribes);
-        self.initialize_partitions(turn, group_id);
-        self.assign(turn, group_id);
-        let has_changed = self.reconcile(turn, group_id, member_id, resubscribes);
+        self.check_share_topics(turn, group_id, resubscribes);
+        self.initialize_share_partitions(turn, group_id);
+        self.assign_share_group(turn, group_id);
+        let has_changed = self.reconcile_share_member(turn, group_id, member_id, resubscribes);
 
         let settings = turn.world.share_settings(group_id);
         let mut answer = ShareGroupHeartbeatResponse {
@@ -142,12 +161,12 @@ impl AllGroups {
         answer
     }
 
-    fn member(&self, group_id: &str, member_id: &str) -> Option<&Member> {
+    fn share_member(&self, group_id: &str, member_id: &str) -> Option<&Member> {
         self.shares.groups.get(group_id)?.members.get(member_id)
     }
 
     /// Bumps the group epoch if a subscription or a subscribed topic has changed.
-    fn check_topics(&mut self, turn: &mut AnyTurn<'_>, group_id: &Str, resubscribes: bool) {
+    fn check_share_topics(&mut self, turn: &mut Turn<'_>, group_id: &Str, resubscribes: bool) {
         let Some(group) = self.shares.groups.get_mut(group_id) else { return };
         if group.has_checked_topics && !resubscribes {
             return;
@@ -155,23 +174,23 @@ impl AllGroups {
         (group.has_checked_topics, group.is_initialized) = (true, false);
         let stored = group.metadata.as_ref().map(|it| it.metadata_hash);
         if resubscribes || stored != Some(hash_of_topics(group.topics(), turn.world)) {
-            self.begin_epoch(turn, group_id);
+            self.bump_share_epoch(turn, group_id);
         }
     }
 
     /// Bumps the group epoch and returns it. Creates the group if it is missing.
-    pub(super) fn begin_epoch(&mut self, turn: &mut AnyTurn<'_>, group_id: &Str) -> i32 {
+    pub(super) fn bump_share_epoch(&mut self, turn: &mut Turn<'_>, group_id: &Str) -> i32 {
         let missing = ShareGroup::default();
         let group = self.shares.groups.get(group_id).unwrap_or(&missing);
         let epoch = group.epoch().saturating_add(1);
         let metadata_hash = hash_of_topics(group.topics(), turn.world);
         let value = ShareGroupMetadataValue { epoch, metadata_hash, ..Default::default() };
-        self.emit(turn, ShareRecord::Group(group_key(group_id), Some(value)));
+        turn.emit(self, Record::ShareGroupMetadata(group_key(group_id), Some(value)));
         epoch
     }
 
     /// Computes the target assignment for a new epoch, unless the last one is too recent (KIP-1263).
-    fn assign(&mut self, turn: &mut AnyTurn<'_>, group_id: &Str) {
+    fn assign_share_group(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.shares.groups.get(group_id) else { return };
         let (assignment_epoch, world) = (group.epoch(), turn.world);
         if assignment_epoch <= group.assignment_epoch() {
@@ -193,7 +212,10 @@ impl AllGroups {
         for ((member_id, member), target) in group.members.iter().zip(targets) {
             let value = Some(target_value(&target));
             if member.target != value {
-                records.push(ShareRecord::Target(member_key(group_id, member_id), value));
+                records.push(Record::ShareGroupTargetAssignmentMember(
+                    member_key(group_id, member_id),
+                    value,
+                ));
             }
         }
         let value = ConsumerGroupTargetAssignmentMetadataValue {
@@ -201,14 +223,14 @@ impl AllGroups {
             assignment_timestamp: turn.now.wall_ms,
             ..Default::default()
         };
-        records.push(ShareRecord::TargetEpoch(group_key(group_id), Some(value)));
-        records.into_iter().for_each(|record| self.emit(turn, record));
+        records.push(Record::ShareGroupTargetAssignmentMetadata(group_key(group_id), Some(value)));
+        records.into_iter().for_each(|record| turn.emit(self, record));
     }
 
     /// Gives a member its target, as far as it still subscribes to it. Returns whether its partitions have changed.
-    fn reconcile(
+    fn reconcile_share_member(
         &mut self,
-        turn: &mut AnyTurn<'_>,
+        turn: &mut Turn<'_>,
         group_id: &Str,
         member_id: &Str,
         resubscribes: bool,
@@ -238,12 +260,15 @@ impl AllGroups {
             assigned_partitions: by_topic(&partitions).into_iter().map(topic).collect(),
             ..Default::default()
         };
-        self.emit(turn, ShareRecord::Current(member_key(group_id, member_id), Some(value)));
+        turn.emit(
+            self,
+            Record::ShareGroupCurrentMemberAssignment(member_key(group_id, member_id), Some(value)),
+        );
         has_changed
     }
 
     /// Removes the members whose sessions have ended. If they do not fit one batch, the timer is due again at once.
-    pub(super) fn end_sessions(&mut self, turn: &mut AnyTurn<'_>, group_id: &Str) {
+    pub(super) fn expire_share_sessions(&mut self, turn: &mut Turn<'_>, group_id: &Str) {
         let Some(group) = self.shares.groups.get(group_id) else { return };
         let now_ms = turn.now.monotonic_ms;
         let is_silent = |it: &Member| it.session_end_ms.is_some_and(|end_ms| end_ms <= now_ms);
@@ -252,19 +277,23 @@ impl AllGroups {
         let silent: Vec<Str> = silent.map(|(id, _)| id.clone()).take(fitting.max(1)).collect();
         for member in &silent {
             let (group, member) = (group_id.clone(), member.clone());
-            turn.tell(Event::MemberRemoved { group, member, removal: Removal::Silent }.into());
+            turn.tell(CoordinatorEvent::Group(Event::MemberRemoved {
+                group,
+                member,
+                removal: Removal::Silent,
+            }));
         }
         if !silent.is_empty() {
-            self.remove_members(turn, group_id, &silent);
+            self.remove_share_members(turn, group_id, &silent);
         }
         self.shares.begin_sessions(turn.now, turn.world, group_id);
     }
 
-    fn remove_members(&mut self, turn: &mut AnyTurn<'_>, group_id: &Str, members: &[Str]) {
+    fn remove_share_members(&mut self, turn: &mut Turn<'_>, group_id: &Str, members: &[Str]) {
         for tombstone in members.iter().flat_map(|id| member_tombstones(group_id, id)) {
-            self.emit(turn, tombstone);
+            turn.emit(self, tombstone);
         }
-        self.begin_epoch(turn, group_id);
+        self.bump_share_epoch(turn, group_id);
     }
 }
 

@@ -4,26 +4,25 @@
 //! only after its state was initialised. `changes` asks the share coordinator for that, and for resets and deletions.
 
 mod admin;
-mod api;
 mod assignor;
 mod changes;
 mod heartbeat;
-mod record;
+mod refusal;
 mod state;
 
-pub use api::{ShareAnswer, ShareApi};
 pub use changes::{Failures, StateChange, Step};
-pub use record::ShareRecord;
+pub(crate) use state::ShareGroup;
 
-use crate::all::{AllGroups, AnyRecord, AnyResponse, AnyTurn};
+use crate::api::Response;
+use crate::groups::GroupRef;
 use crate::keep::kept;
-use crate::{Caller, News, Record, World};
-use api::Refusal;
+use crate::record::Record;
+use crate::{GroupCoordinator, Turn, World};
 use changes::Change;
 use headwater_coordinator::{Replies, Timers};
 use headwater_protocol::wire::Str;
-use headwater_types::{Now, Ticket};
-use state::ShareGroup;
+use headwater_types::{Now, TopicId};
+use refusal::Refusal;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The share groups of one partition.
@@ -49,13 +48,13 @@ enum Timer {
 }
 
 impl ShareGroups {
-    pub fn is_empty(&self) -> bool {
-        self.groups.is_empty()
+    pub fn get(&self, group_id: &str) -> Option<&ShareGroup> {
+        self.groups.get(group_id)
     }
 
     /// Applies a record, and returns the record that undoes it.
-    pub fn apply(&mut self, record: ShareRecord) -> ShareRecord {
-        let group_id = kept(record.group_id());
+    pub fn apply(&mut self, record: Record) -> Record {
+        let Some(group_id) = record.share_group().map(|id| kept(id)) else { return record };
         let group = self.groups.entry(group_id.clone()).or_default();
         let undo = group.apply(record);
         if group.is_forgotten() {
@@ -69,19 +68,25 @@ impl ShareGroups {
         ids.iter().for_each(|group_id| self.begin_sessions(now, world, group_id));
     }
 
+    /// Remembers where this turn's changes start, so that a rollback can cancel them.
     pub fn begin_turn(&mut self) {
         self.first_change_of_turn = self.next_change;
     }
 
-    /// Handles a topic change. A group with members checks its topics at the next heartbeat.
-    pub fn learn(&mut self, now: Now, news: &News) {
-        for (group_id, group) in &mut self.groups {
+    /// Makes each group recheck its topics at its next heartbeat.
+    pub fn topics_changed(&mut self) {
+        for group in self.groups.values_mut() {
             group.has_checked_topics = false;
-            if let News::TopicsDeleted(topics) = news {
-                let known = group.known().topics();
-                if topics.iter().any(|(topic, _)| known.contains(topic)) {
-                    self.timers.remind(Timer::DeletedTopics(group_id.clone()), now.monotonic_ms);
-                }
+        }
+    }
+
+    /// Schedules the removal of deleted topics from the groups' records.
+    pub fn topics_deleted(&mut self, now: Now, topics: &[(TopicId, Str)]) {
+        self.topics_changed();
+        for (group_id, group) in &self.groups {
+            let known = group.known().topics();
+            if topics.iter().any(|(topic, _)| known.contains(topic)) {
+                self.timers.remind(Timer::DeletedTopics(group_id.clone()), now.monotonic_ms);
             }
         }
     }
@@ -95,14 +100,9 @@ impl ShareGroups {
         &mut self,
         now: Now,
         world: &dyn World,
-        reverted: &[AnyRecord],
-    ) -> Replies<AnyResponse> {
-        let mut ids = BTreeSet::new();
-        for record in reverted {
-            if let AnyRecord::Share(record) = record {
-                ids.insert(record.group_id());
-            }
-        }
+        reverted: &[Record],
+    ) -> Replies<Response> {
+        let ids: BTreeSet<&Str> = reverted.iter().filter_map(Record::share_group).collect();
         for group_id in ids {
             if let Some(group) = self.groups.get_mut(group_id) {
                 group.has_checked_topics = false;
@@ -123,42 +123,14 @@ impl ShareGroups {
     }
 }
 
-impl AllGroups {
-    pub(crate) fn handle_share_api(
-        &mut self,
-        turn: &mut AnyTurn<'_>,
-        ticket: Ticket,
-        caller: &Caller,
-        api: ShareApi,
-    ) {
-        let outcome = match &api {
-            ShareApi::Heartbeat(request) => self
-                .heartbeat(turn, caller, request)
-                .map(|answer| turn.reply(ticket, ShareAnswer::Heartbeat(answer).into())),
-            ShareApi::Describe(ids) => {
-                let groups = ids.iter().map(|id| self.describe(turn.world, id)).collect();
-                return turn.reply(ticket, ShareAnswer::Describe(groups).into());
-            }
-            ShareApi::Partitions(ids) => {
-                let groups = ids.iter().map(|id| (id.clone(), Ok(self.partitions(id)))).collect();
-                return turn.reply(ticket, ShareAnswer::Partitions(groups).into());
-            }
-            ShareApi::AlterOffsets(request) => self.alter_offsets(turn, ticket, request),
-            ShareApi::DeleteOffsets(request) => self.delete_offsets(turn, ticket, request),
-        };
-        if let Err(refusal) = outcome {
-            let message = Some(refusal.to_string().into());
-            turn.reply(ticket, api.refuse_with(refusal.code(), message).into());
-        }
-    }
-
+impl GroupCoordinator {
     /// Stops at the first timer that writes, because one step is one batch.
-    pub(crate) fn tick_share_groups(&mut self, turn: &mut AnyTurn<'_>) {
+    pub(crate) fn tick_share_groups(&mut self, turn: &mut Turn<'_>) {
         while turn.records() == 0
             && let Some(timer) = self.shares.timers.pop_due(turn.now.monotonic_ms)
         {
             match timer {
-                Timer::Sessions(group_id) => self.end_sessions(turn, &group_id),
+                Timer::Sessions(group_id) => self.expire_share_sessions(turn, &group_id),
                 Timer::DeletedTopics(group_id) => self.update_known(turn, &group_id, |_| {}),
                 Timer::Change(number) => self.time_out_change(turn, number),
             }
@@ -167,45 +139,47 @@ impl AllGroups {
 
     /// The id, Kafka's name of the state, and the number of members of each share group.
     pub fn share_figures(&self) -> impl Iterator<Item = (&Str, &'static str, usize)> {
-        let groups = self.shares.groups.iter().filter(|(id, _)| self.share(id).is_some());
+        let groups = self.shares.groups.iter().filter(|(id, _)| self.is_share_group(id));
         groups.map(|(id, group)| (id, group.state(), group.members.len()))
     }
 
-    pub(crate) fn is_share_group(&self, group_id: &str) -> bool {
-        self.share(group_id).is_some()
-    }
-
-    /// The share group with this id, unless another kind of group has the id. A release without share groups may have
-    /// reused the id of a share group adopted from Kafka.
-    fn share(&self, group_id: &str) -> Option<&ShareGroup> {
-        self.shares.groups.get(group_id).filter(|_| !self.groups.groups.contains_key(group_id))
-    }
-
-    fn existing(&self, group_id: &Str) -> Result<&ShareGroup, Refusal> {
-        self.share(group_id).ok_or_else(|| match self.groups.groups.contains_key(group_id) {
-            true => Refusal::OtherKind(group_id.clone()),
-            false => Refusal::UnknownGroup(group_id.clone()),
-        })
+    fn share_group(&self, group_id: &Str) -> Result<&ShareGroup, Refusal> {
+        match self.find(group_id) {
+            Some(GroupRef::Share(group)) => Ok(group),
+            Some(_) => Err(Refusal::OtherKind(group_id.clone())),
+            None => Err(Refusal::UnknownGroup(group_id.clone())),
+        }
     }
 
     /// The share group, or `None` if the id is free. Offsets in an open transaction also reserve their group id.
-    fn existing_or_free(
+    fn share_group_or_free(
         &self,
-        turn: &AnyTurn<'_>,
+        turn: &Turn<'_>,
         group_id: &Str,
     ) -> Result<Option<&ShareGroup>, Refusal> {
         let is_pending = || {
-            let mut pending = turn.pending().filter_map(AnyRecord::group);
+            let mut pending = turn.pending();
             pending.any(|it| matches!(it, Record::OffsetCommit(key, _) if key.group == *group_id))
         };
-        match self.existing(group_id) {
+        match self.share_group(group_id) {
             Err(Refusal::UnknownGroup(id)) if is_pending() => Err(Refusal::OtherKind(id)),
             Err(Refusal::UnknownGroup(_)) => Ok(None),
             found => found.map(Some),
         }
     }
+}
 
-    fn emit(&mut self, turn: &mut AnyTurn<'_>, record: ShareRecord) {
-        turn.emit(self, AnyRecord::Share(Box::new(record)));
+impl Record {
+    /// The group id, if this is a share group record.
+    pub(crate) fn share_group(&self) -> Option<&Str> {
+        match self {
+            Record::ShareGroupMetadata(key, _)
+            | Record::ShareGroupTargetAssignmentMetadata(key, _)
+            | Record::ShareGroupStatePartitionMetadata(key, _) => Some(&key.group_id),
+            Record::ShareGroupMemberMetadata(key, _)
+            | Record::ShareGroupTargetAssignmentMember(key, _)
+            | Record::ShareGroupCurrentMemberAssignment(key, _) => Some(&key.group_id),
+            _ => None,
+        }
     }
 }

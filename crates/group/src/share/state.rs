@@ -1,9 +1,9 @@
 //! One share group: the values of its records, and its in-memory state.
 
-use super::ShareRecord;
 use crate::World;
 use crate::consumer::{by_topic, group_key, member_key};
 use crate::keep::kept;
+use crate::record::Record;
 use headwater_protocol::messages::consumer_group_records::{
     ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataValue,
 };
@@ -22,7 +22,7 @@ const FIRST_EPOCH: i32 = 1;
 pub(super) type Partitions = BTreeSet<TopicPartition>;
 
 #[derive(Debug, Default)]
-pub(super) struct ShareGroup {
+pub(crate) struct ShareGroup {
     pub metadata: Option<ShareGroupMetadataValue>,
     pub target: Option<ConsumerGroupTargetAssignmentMetadataValue>,
     pub partitions: Option<ShareGroupStatePartitionMetadataValue>,
@@ -40,7 +40,7 @@ pub(super) struct ShareGroup {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Member {
+pub(crate) struct Member {
     pub metadata: Option<ShareGroupMemberMetadataValue>,
     pub target: Option<ConsumerGroupTargetAssignmentMemberValue>,
     pub current: Option<ShareGroupCurrentMemberAssignmentValue>,
@@ -49,7 +49,7 @@ pub(super) struct Member {
 
 /// The partitions that may have a state at the share coordinator.
 #[derive(Debug, Default)]
-pub(super) struct Known {
+pub(crate) struct Known {
     pub initializing: Partitions,
     pub initialized: Partitions,
     /// Those of `initializing` whose reset to an offset may have taken effect. The record lists them as initialised too.
@@ -60,25 +60,30 @@ pub(super) struct Known {
 
 impl ShareGroup {
     /// Applies a record, and returns the record that undoes it.
-    pub fn apply(&mut self, mut record: ShareRecord) -> ShareRecord {
+    pub fn apply(&mut self, mut record: Record) -> Record {
         match &mut record {
-            ShareRecord::Group(_, value) => *value = replace(&mut self.metadata, value.take()),
-            ShareRecord::TargetEpoch(_, value) => *value = replace(&mut self.target, value.take()),
-            ShareRecord::Partitions(_, value) => {
+            Record::ShareGroupMetadata(_, value) => {
+                *value = replace(&mut self.metadata, value.take())
+            }
+            Record::ShareGroupTargetAssignmentMetadata(_, value) => {
+                *value = replace(&mut self.target, value.take())
+            }
+            Record::ShareGroupStatePartitionMetadata(_, value) => {
                 *value = replace(&mut self.partitions, value.take())
             }
-            ShareRecord::Member(key, value) => {
+            Record::ShareGroupMemberMetadata(key, value) => {
                 *value = self
                     .change_member(&key.member_id, |it| replace(&mut it.metadata, value.take()));
             }
-            ShareRecord::Target(key, value) => {
+            Record::ShareGroupTargetAssignmentMember(key, value) => {
                 *value =
                     self.change_member(&key.member_id, |it| replace(&mut it.target, value.take()));
             }
-            ShareRecord::Current(key, value) => {
+            Record::ShareGroupCurrentMemberAssignment(key, value) => {
                 *value =
                     self.change_member(&key.member_id, |it| replace(&mut it.current, value.take()));
             }
+            _ => {}
         }
         record
     }
@@ -211,21 +216,21 @@ pub(super) fn partitions_of(
 }
 
 /// The records that remove a member, in Kafka's order.
-pub(super) fn member_tombstones(group_id: &Str, member_id: &Str) -> [ShareRecord; 3] {
+pub(super) fn member_tombstones(group_id: &Str, member_id: &Str) -> [Record; 3] {
     let key = || member_key(group_id, member_id);
     [
-        ShareRecord::Current(key(), None),
-        ShareRecord::Target(key(), None),
-        ShareRecord::Member(key(), None),
+        Record::ShareGroupCurrentMemberAssignment(key(), None),
+        Record::ShareGroupTargetAssignmentMember(key(), None),
+        Record::ShareGroupMemberMetadata(key(), None),
     ]
 }
 
 /// The records that remove a group without members, in Kafka's order.
-pub(super) fn group_tombstones(group_id: &Str) -> [ShareRecord; 3] {
+pub(super) fn group_tombstones(group_id: &Str) -> [Record; 3] {
     let key = || group_key(group_id);
     [
-        ShareRecord::TargetEpoch(key(), None),
-        ShareRecord::Partitions(key(), None),
-        ShareRecord::Group(key(), None),
+        Record::ShareGroupTargetAssignmentMetadata(key(), None),
+        Record::ShareGroupStatePartitionMetadata(key(), None),
+        Record::ShareGroupMetadata(key(), None),
     ]
 }

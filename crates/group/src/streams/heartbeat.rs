@@ -10,17 +10,18 @@ use super::topology::{self, Configured, parse_pairs, status};
 use crate::api::{Caller, Response};
 use crate::classic::java_address;
 use crate::consumer::{group_key, member_key};
-use crate::groups::Members;
+use crate::groups::{GroupRef, Members};
 use crate::keep::kept;
 use crate::record::Record;
-use crate::{Groups, StreamsSettings, Turn, World};
+use crate::{GroupCoordinator, StreamsSettings, Turn, World};
+use headwater_protocol::Refuse;
 use headwater_protocol::messages::streams_group_heartbeat::{
     Endpoint, StreamsGroupHeartbeatRequest, StreamsGroupHeartbeatResponse, TaskIds,
 };
 use headwater_protocol::messages::streams_group_records::{
     self as records, StreamsGroupMemberMetadataValue, StreamsGroupTopologyValue, TopicInfo,
 };
-use headwater_types::Ticket;
+use headwater_types::{ErrorCode, Ticket};
 use std::sync::Arc;
 
 /// The response to a member of a streams group, and the topics that the broker must create on the member's behalf.
@@ -47,7 +48,7 @@ struct Admitted {
     owned: Option<Tasks>,
 }
 
-impl Groups {
+impl GroupCoordinator {
     pub(crate) fn streams_group_heartbeat(
         &mut self,
         turn: &mut Turn<'_>,
@@ -55,6 +56,10 @@ impl Groups {
         caller: &Caller,
         request: &StreamsGroupHeartbeatRequest,
     ) {
+        if self.is_share_group(&request.group_id) {
+            let response = request.refused(ErrorCode::GroupIdNotFound, None);
+            return turn.reply(ticket, Response::StreamsGroupHeartbeat(Box::new(response.into())));
+        }
         let settings = turn.world.streams_settings(&request.group_id);
         let checked = if settings.is_enabled { check(request) } else { Err(Refusal::Disabled) };
         let answer = checked.and_then(|()| match request.member_epoch {
@@ -78,9 +83,9 @@ impl Groups {
         group_id: &str,
         joins: bool,
     ) -> Result<Option<&StreamsGroup>, Refusal> {
-        match self.groups.get(group_id).map(|group| &group.members) {
-            Some(Members::Streams(group)) => Ok(Some(group)),
-            Some(Members::Classic(group)) if joins && group.is_empty() => Ok(None),
+        match self.find(group_id) {
+            Some(GroupRef::Streams(group)) => Ok(Some(group)),
+            Some(GroupRef::Classic(group)) if joins && group.is_empty() => Ok(None),
             Some(_) => Err(Refusal::OtherKind(kept(group_id))),
             None if joins => Ok(None),
             None => Err(Refusal::UnknownGroup(kept(group_id))),

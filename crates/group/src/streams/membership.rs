@@ -7,11 +7,12 @@ use super::tasks::Tasks;
 use super::topology::Configured;
 use crate::consumer::{group_key, member_key};
 use crate::deadlines::Deadlines;
+use crate::event::CoordinatorEvent;
 use crate::keep::kept;
 use crate::record::Record;
 use crate::sweep::Sweep;
 use crate::timer::Timer;
-use crate::{Event, Groups, StreamsSettings, Turn, World};
+use crate::{Event, GroupCoordinator, StreamsSettings, Turn, World};
 use headwater_protocol::messages::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use headwater_protocol::messages::streams_group_records::{
     KeyValue, StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMetadataValue,
@@ -19,7 +20,7 @@ use headwater_protocol::messages::streams_group_records::{
 use headwater_protocol::wire::Str;
 use headwater_types::Now;
 
-impl Groups {
+impl GroupCoordinator {
     /// Begins a new epoch if the members, the topics or the number of standbys have changed.
     pub(super) fn review_streams_epoch(
         &mut self,
@@ -164,11 +165,11 @@ impl Groups {
             {
                 sweep.extend(member_tombstones(group_id, id));
                 gone.push(id.clone());
-                turn.tell(Event::MemberRemoved {
+                turn.tell(CoordinatorEvent::Group(Event::MemberRemoved {
                     group: group_id.clone(),
                     member: id.clone(),
                     removal,
-                });
+                }));
             }
         }
         self.remove_streams_members(turn, group_id, &gone);

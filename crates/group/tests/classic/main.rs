@@ -12,6 +12,7 @@
 mod harness;
 
 mod admin;
+mod compat;
 mod failures;
 mod members;
 mod noise;
@@ -20,6 +21,7 @@ mod random;
 mod records;
 
 use harness::{Cluster, Coordinator};
+use headwater_types::SplitMix64;
 
 /// The coordinator of a single broker. Its writes commit at once, and new groups have no initial rebalance delay.
 fn alone() -> Coordinator {
@@ -31,18 +33,15 @@ fn alone() -> Coordinator {
 }
 
 /// Random numbers, the same for a seed.
-struct Random(u64);
+struct Random(SplitMix64);
 
 impl Random {
     fn from_seed(seed: u64) -> Self {
-        Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
+        Self(SplitMix64::new(seed))
     }
 
     fn below(&mut self, end: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 11) as usize % end
+        (self.0.draw() % end as u64) as usize
     }
 
     fn one_in(&mut self, times: usize) -> bool {

@@ -3,7 +3,7 @@
 use super::admin::list;
 use crate::alone;
 use crate::harness::Coordinator;
-use headwater_group::{Api, News, Response};
+use headwater_group::internal::{Api, News, Response};
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };

@@ -6,22 +6,22 @@ use crate::Random;
 use crate::harness::{Cluster, Coordinator, to_batch};
 
 use bytes::Bytes;
-use headwater_coordinator::LogRecord;
-use headwater_group::{Groups, Loader, Record};
+use headwater_coordinator::{Loader, LogRecord};
+use headwater_group::internal::{GroupCoordinator, Record};
 use headwater_protocol::messages::classic_group_records::{
     GroupMetadataValue, MemberMetadata, OffsetCommitValue,
 };
 use headwater_types::Uuid;
 
-const EVERY_RECORD: &str = include_str!("../../testdata/every-record.txt");
+pub const EVERY_RECORD: &str = include_str!("../../testdata/every-record.txt");
 const REAL_LOG: &str = include_str!("../../testdata/consumer-offsets-0.txt");
 
-fn bytes(hex: &str) -> Bytes {
+pub fn bytes(hex: &str) -> Bytes {
     let digits: Vec<u8> = hex.chars().map(|it| it.to_digit(16).expect("hex") as u8).collect();
     digits.chunks(2).map(|pair| pair[0] << 4 | pair[1]).collect()
 }
 
-fn records(text: &str) -> impl Iterator<Item = LogRecord> {
+pub fn records(text: &str) -> impl Iterator<Item = LogRecord> {
     text.lines().filter(|line| !line.starts_with('#')).map(|line| {
         let (key, value) = line.split_once(' ').expect("two columns");
         LogRecord { key: bytes(key), value: (value != "-").then(|| bytes(value)) }
@@ -42,7 +42,7 @@ fn current_kafka_records_are_encoded_to_the_same_bytes() {
     let same = records(EVERY_RECORD).filter(|record| {
         decode(record).is_some_and(|read| read.encode().expect("written") == *record)
     });
-    assert_eq!(same.count(), 2 + 1 + 7 + 1);
+    assert_eq!(same.count(), 2 + 1 + 7 + 1 + 1);
 }
 
 #[test]
@@ -102,9 +102,8 @@ fn every_version_of_a_group_is_read() {
 }
 
 #[test]
-fn share_group_records_are_ignored_and_unknown_records_are_errors() {
-    let others = records(EVERY_RECORD).filter(|record| decode(record).is_none());
-    assert_eq!(others.count(), 1, "of a share group");
+fn known_records_are_decoded_and_unknown_records_are_errors() {
+    assert!(records(EVERY_RECORD).all(|record| decode(&record).is_some()));
     assert!(Record::decode(bytes("0063000167"), None).is_err(), "kind 99");
     let newer = Record::decode(bytes("0002000167"), Some(bytes("000500")));
     assert!(newer.is_err(), "version 5 of a group");
@@ -128,7 +127,7 @@ fn the_loader_skips_only_the_damaged_records() {
         all.push(broken);
     }
     all.push(LogRecord { key: Bytes::new(), value: None });
-    let mut loader = Loader::new(Groups::new());
+    let mut loader = Loader::new(GroupCoordinator::new());
     loader.apply(&to_batch(&all, 0));
     assert_eq!(loader.skipped().count, whole + 1);
 }

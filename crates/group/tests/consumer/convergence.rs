@@ -14,7 +14,7 @@ use headwater_protocol::messages::heartbeat::HeartbeatRequest;
 use headwater_protocol::messages::join_group::JoinGroupResponse;
 use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupRequestAssignment};
 use headwater_protocol::wire::{Reader, Writer};
-use headwater_types::Ticket;
+use headwater_types::{SplitMix64, Ticket};
 use std::collections::BTreeSet;
 
 /// How long a run injects faults.
@@ -30,16 +30,11 @@ const PATIENCE_MS: u64 = 2_000;
 /// The partitions that a member owns, as topic and index.
 type Has = BTreeSet<(String, i32)>;
 
-struct Random(u64);
+struct Random(SplitMix64);
 
 impl Random {
     fn below(&mut self, end: u64) -> u64 {
-        // SplitMix64 (Steele, Lea, Flood 2014).
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        (mixed ^ (mixed >> 31)) % end
+        self.0.draw() % end
     }
 
     fn one_in(&mut self, of: u64) -> bool {
@@ -89,7 +84,7 @@ struct Run {
 impl Run {
     fn new(seed: u64) -> Self {
         let mut coordinator = coordinator(&[("a", 5), ("b", 2)]);
-        let mut random = Random(seed);
+        let mut random = Random(SplitMix64::new(seed));
         coordinator.cluster.settings.group_initial_rebalance_delay_ms = 100;
         coordinator.cluster.settings.group_consumer_assignment_interval_ms =
             if random.one_in(2) { 0 } else { 1_000 };

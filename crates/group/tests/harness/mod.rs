@@ -3,12 +3,11 @@
 #![allow(dead_code, reason = "each test uses a part of it")]
 
 use bytes::Bytes;
-use headwater_coordinator::{LogRecord, Output, Replies};
-use headwater_group::internal::ShareSettings;
-use headwater_group::{
-    Api, Caller, Event, GroupSettings, Groups, Loader, News, Record, Request, Response, Settings,
-    Shard, StreamsSettings, Topic, World,
+use headwater_coordinator::{Loader, LogRecord, Output, Replies, Shard};
+use headwater_group::internal::{
+    Api, CoordinatorEvent, GroupCoordinator, News, Record, Request, Response, ShareSettings,
 };
+use headwater_group::{Caller, Event, GroupSettings, Settings, StreamsSettings, Topic, World};
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ValidBatch};
 use headwater_protocol::wire::Str;
 use headwater_types::{EndOffset, ErrorCode, Now, Offset, Ticket, TopicId, Uuid, WorkerId};
@@ -102,7 +101,7 @@ impl World for Cluster {
 /// A running coordinator for one partition of `__consumer_offsets`.
 pub struct Coordinator {
     pub cluster: Cluster,
-    shard: Shard,
+    shard: Shard<GroupCoordinator>,
     now_ms: u64,
     /// The appended records, one batch per step.
     log: Vec<Vec<LogRecord>>,
@@ -126,7 +125,7 @@ pub struct Coordinator {
 
 impl Coordinator {
     pub fn new(cluster: Cluster) -> Self {
-        let loader = Loader::new(Groups::new());
+        let loader = Loader::new(GroupCoordinator::new());
         let now = Now { wall_ms: BEGIN_WALL_MS, monotonic_ms: 0 };
         Self {
             shard: loader.finish(now, &cluster, EndOffset(0)),
@@ -236,8 +235,11 @@ impl Coordinator {
         self.pass(0);
     }
 
-    fn take(&mut self, output: Output<Response, Event>) {
-        self.events.extend(output.events);
+    fn take(&mut self, output: Output<Response, CoordinatorEvent>) {
+        for event in output.events {
+            let CoordinatorEvent::Group(event) = event else { panic!("unexpected {event:?}") };
+            self.events.push(event);
+        }
         self.deliver(output.replies);
         if output.records.is_empty() {
             return;
@@ -315,8 +317,8 @@ impl Coordinator {
         self.deliver(replies);
     }
 
-    fn load(&self) -> Loader {
-        let mut loader = Loader::new(Groups::new());
+    fn load(&self) -> Loader<GroupCoordinator> {
+        let mut loader = Loader::new(GroupCoordinator::new());
         self.batches().iter().for_each(|batch| loader.apply(batch));
         loader
     }

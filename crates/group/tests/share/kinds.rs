@@ -1,9 +1,10 @@
 //! Share groups beside the other kinds of groups.
 
 use super::{Coordinator, alive, code, deleted, deleting, joining};
-use headwater_group::{Api, Response};
+use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::consumer_group_describe::ConsumerGroupDescribeRequest;
 use headwater_protocol::messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest;
+use headwater_protocol::messages::describe_groups::DescribeGroupsRequest;
 use headwater_protocol::messages::join_group::JoinGroupRequest;
 use headwater_protocol::messages::list_groups::ListGroupsRequest;
 use headwater_protocol::messages::offset_commit::{
@@ -13,6 +14,7 @@ use headwater_protocol::messages::offset_delete::OffsetDeleteRequest;
 use headwater_protocol::messages::offset_fetch::{
     OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchRequestTopics,
 };
+use headwater_protocol::messages::streams_group_describe::StreamsGroupDescribeRequest;
 use headwater_protocol::messages::streams_group_heartbeat::StreamsGroupHeartbeatRequest;
 use headwater_types::{ErrorCode, ProducerId};
 
@@ -99,6 +101,18 @@ fn an_empty_share_group_is_not_replaced_by_another_kind_of_group() {
         panic!("another API")
     };
     assert_eq!(answer.groups[0].error_message.as_deref(), Some("Group g is not a consumer group."));
+    let request = DescribeGroupsRequest { groups: vec!["g".into()], ..Default::default() };
+    let Response::DescribeGroups(answer) = it.ask(Api::DescribeGroups(request)) else {
+        panic!("another API")
+    };
+    assert_eq!(answer.groups[0].error_message.as_deref(), Some("Group g is not a classic group."));
+    let request = StreamsGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
+    let Response::StreamsGroupDescribe(answer) = it.ask(Api::StreamsGroupDescribe(request)) else {
+        panic!("another API")
+    };
+    assert_eq!(answer.groups[0].error_message.as_deref(), Some("Group g is not a streams group."));
+    it.producer = Some(ProducerId(1));
+    assert_eq!(it.ask(committing("g")), committing("g").refuse(not_found));
     assert_eq!(it.log.len(), written);
 }
 

@@ -18,10 +18,9 @@ mod offsets;
 use harness::{Cluster, to_batch};
 use headwater_coordinator::{Loader, LogRecord, Output, Shard};
 use headwater_group::internal::{
-    AllGroups, AnyApi, AnyEvent, AnyNews, AnyResponse, Failures, ShareAnswer, ShareApi,
-    StateChange, Step,
+    Api, CoordinatorEvent, Failures, GroupCoordinator, News, Request, Response, StateChange, Step,
 };
-use headwater_group::{Api, Caller, Event, News, Response};
+use headwater_group::{Caller, Event};
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::share_group_describe::DescribedGroup;
 use headwater_protocol::messages::share_group_heartbeat::{
@@ -34,14 +33,14 @@ use std::net::Ipv4Addr;
 /// A coordinator whose log commits at once. The test plays the share coordinator.
 struct Coordinator {
     cluster: Cluster,
-    shard: Shard<AllGroups>,
+    shard: Shard<GroupCoordinator>,
     now: Now,
     log: Vec<LogRecord>,
     append_error: Option<ErrorCode>,
     /// If set, requests belong to this producer's transaction.
     producer: Option<ProducerId>,
     asked: u32,
-    answers: BTreeMap<Ticket, AnyResponse>,
+    answers: BTreeMap<Ticket, Response>,
     changes: Vec<StateChange>,
     events: Vec<Event>,
 }
@@ -53,7 +52,7 @@ impl Coordinator {
         cluster.share.assignment_interval_ms = 0;
         let now = Now { wall_ms: 1_700_000_000_000, monotonic_ms: 0 };
         Self {
-            shard: Loader::new(AllGroups::default()).finish(now, &cluster, EndOffset(0)),
+            shard: Loader::new(GroupCoordinator::default()).finish(now, &cluster, EndOffset(0)),
             cluster,
             now,
             log: Vec::new(),
@@ -70,7 +69,7 @@ impl Coordinator {
         EndOffset(i64::try_from(self.log.len()).unwrap())
     }
 
-    fn take(&mut self, output: Output<AnyResponse, AnyEvent>) {
+    fn take(&mut self, output: Output<Response, CoordinatorEvent>) {
         let Output { records, mut replies, mut events } = output;
         match self.append_error {
             _ if records.is_empty() => {}
@@ -85,8 +84,8 @@ impl Coordinator {
         events.extend(self.shard.take_effects());
         for event in events {
             match event {
-                AnyEvent::Group(event) => self.events.push(event),
-                AnyEvent::ChangeStates(change) => self.changes.push(change),
+                CoordinatorEvent::Group(event) => self.events.push(event),
+                CoordinatorEvent::ChangeStates(change) => self.changes.push(change),
             }
         }
         for (ticket, reply) in replies {
@@ -94,13 +93,13 @@ impl Coordinator {
         }
     }
 
-    fn send(&mut self, api: impl Into<AnyApi>) -> Ticket {
+    fn send(&mut self, api: Api) -> Ticket {
         self.asked += 1;
         let ticket = Ticket { worker: WorkerId(0), place: self.asked, generation: 0 };
         let host = Ipv4Addr::LOCALHOST.into();
         let caller =
             Caller { client_id: "c".into(), host, api_version: 9, fresh_id: Uuid([7; 16]) };
-        let (now, request) = (self.now, (caller, api.into()));
+        let (now, request) = (self.now, Request { caller, api });
         let output = match self.producer {
             Some(id) => self.shard.handle_in_transaction(now, &self.cluster, ticket, request, id),
             None => self.shard.handle(now, &self.cluster, ticket, request),
@@ -110,13 +109,7 @@ impl Coordinator {
     }
 
     fn answer(&self, ticket: Ticket) -> Response {
-        let AnyResponse::Group(answer) = &self.answers[&ticket] else { panic!("another family") };
-        answer.clone()
-    }
-
-    fn share_answer(&self, ticket: Ticket) -> ShareAnswer {
-        let AnyResponse::Share(answer) = &self.answers[&ticket] else { panic!("another family") };
-        (**answer).clone()
+        self.answers[&ticket].clone()
     }
 
     fn ask(&mut self, api: Api) -> Response {
@@ -125,8 +118,8 @@ impl Coordinator {
     }
 
     fn beat(&mut self, request: Beat) -> ShareGroupHeartbeatResponse {
-        let ticket = self.send(ShareApi::Heartbeat(request));
-        let ShareAnswer::Heartbeat(answer) = self.share_answer(ticket) else {
+        let ticket = self.send(Api::ShareGroupHeartbeat(request));
+        let Response::ShareGroupHeartbeat(answer) = self.answer(ticket) else {
             panic!("another API")
         };
         answer
@@ -143,20 +136,20 @@ impl Coordinator {
     }
 
     fn describe(&mut self) -> DescribedGroup {
-        let ticket = self.send(ShareApi::Describe(vec!["g".into()]));
-        let ShareAnswer::Describe(mut groups) = self.share_answer(ticket) else {
+        let ticket = self.send(Api::ShareGroupDescribe(vec!["g".into()]));
+        let Response::ShareGroupDescribe(mut groups) = self.answer(ticket) else {
             panic!("another API")
         };
         groups.remove(0)
     }
 
-    fn learn(&mut self, news: AnyNews) {
+    fn learn(&mut self, news: News) {
         let output = self.shard.learn(self.now, &self.cluster, news);
         self.take(output);
     }
 
     fn topics_changed(&mut self) {
-        self.learn(AnyNews::Cluster(News::TopicsChanged));
+        self.learn(News::TopicsChanged);
     }
 
     /// Ends the only open change, which fails in these topics. Returns its steps, each with the number of its topic.
@@ -168,7 +161,7 @@ impl Coordinator {
             let failed = failures.entry("g".into()).or_default();
             failed.insert(self.cluster.id_of(name), ErrorCode::CoordinatorNotAvailable);
         }
-        self.learn(AnyNews::StatesChanged(change.number, failures));
+        self.learn(News::StatesChanged(change.number, failures));
         change.steps["g"].iter().map(|(it, step)| (it.topic.0[15], it.partition.0, *step)).collect()
     }
 
@@ -182,7 +175,7 @@ impl Coordinator {
     }
 
     fn fail_over(&mut self) {
-        let mut loader = Loader::new(AllGroups::default());
+        let mut loader = Loader::new(GroupCoordinator::default());
         loader.apply(&to_batch(&self.log, 0));
         assert_eq!(loader.skipped().first, None);
         let shard = loader.finish(self.now, &self.cluster, self.end());

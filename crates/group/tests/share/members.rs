@@ -1,8 +1,8 @@
 //! Joining, assignments, sessions and failures.
 
 use super::{Beat, Coordinator, alive, assigned, code, create, initialize, joining};
-use headwater_group::internal::{AnyNews, Failures};
-use headwater_group::{Event, News, Removal};
+use headwater_group::internal::{Failures, News};
+use headwater_group::{Event, Removal};
 use headwater_types::ErrorCode;
 
 #[test]
@@ -129,7 +129,7 @@ fn the_assignment_follows_the_topics() {
 
     let (id, written) = (it.cluster.id_of("u"), it.log.len());
     it.cluster.delete_topic("u");
-    it.learn(AnyNews::Cluster(News::TopicsDeleted(vec![(id, "u".into())])));
+    it.learn(News::TopicsDeleted(vec![(id, "u".into())]));
     it.pass(0);
     assert_eq!(it.kinds_from(written), [15]);
     assert_eq!(it.log[written].value.as_deref().unwrap(), [0, 0, 1, 1, 1, 0]);
@@ -166,7 +166,7 @@ fn a_timed_out_initialization_is_retried_and_its_late_result_ignored() {
     it.pass(30_000);
     it.pass(1_000);
     it.beat(alive("a", 2));
-    it.learn(AnyNews::StatesChanged(lost.number, Failures::new()));
+    it.learn(News::StatesChanged(lost.number, Failures::new()));
     assert_eq!(assigned(&it.beat(alive("a", 2))), None);
     it.end_change(&[]);
     assert_eq!(assigned(&it.beat(alive("a", 2))), Some(vec![(2, 0)]));

@@ -1,7 +1,7 @@
 //! Resets and deletions.
 
 use super::{Coordinator, alive, assigned, code, create, deleted, deleting, initialize, joining};
-use headwater_group::internal::{ShareAnswer, ShareApi, Step};
+use headwater_group::internal::{Api, Response, Step};
 use headwater_protocol::messages::alter_share_group_offsets::{
     AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsRequestPartition,
     AlterShareGroupOffsetsRequestTopic,
@@ -16,7 +16,7 @@ use headwater_types::Ticket;
 
 const OK: ErrorCode = ErrorCode::None;
 
-fn altering(starts: &[(&str, i32, i64)]) -> ShareApi {
+fn altering(starts: &[(&str, i32, i64)]) -> Api {
     let topics = starts.iter().map(|&(name, partition_index, start_offset)| {
         let partition = AlterShareGroupOffsetsRequestPartition {
             partition_index,
@@ -29,19 +29,19 @@ fn altering(starts: &[(&str, i32, i64)]) -> ShareApi {
             ..Default::default()
         }
     });
-    ShareApi::AlterOffsets(AlterShareGroupOffsetsRequest {
+    Api::AlterShareGroupOffsets(AlterShareGroupOffsetsRequest {
         group_id: "g".into(),
         topics: topics.collect(),
         ..Default::default()
     })
 }
 
-fn forgetting(names: &[&str]) -> ShareApi {
+fn forgetting(names: &[&str]) -> Api {
     let topics = names.iter().map(|&name| DeleteShareGroupOffsetsRequestTopic {
         topic_name: name.into(),
         ..Default::default()
     });
-    ShareApi::DeleteOffsets(DeleteShareGroupOffsetsRequest {
+    Api::DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest {
         group_id: "g".into(),
         topics: topics.collect(),
         ..Default::default()
@@ -50,12 +50,12 @@ fn forgetting(names: &[&str]) -> ShareApi {
 
 /// The codes of the items, or the error of the whole request.
 fn outcome(it: &Coordinator, ticket: Ticket) -> Result<Vec<ErrorCode>, ErrorCode> {
-    let (error, items): (i16, Vec<ErrorCode>) = match it.share_answer(ticket) {
-        ShareAnswer::AlterOffsets(answer) => {
+    let (error, items): (i16, Vec<ErrorCode>) = match it.answer(ticket) {
+        Response::AlterShareGroupOffsets(answer) => {
             let partitions = answer.responses.iter().flat_map(|topic| &topic.partitions);
             (answer.error_code, partitions.map(|it| code(it.error_code)).collect())
         }
-        ShareAnswer::DeleteOffsets(answer) => {
+        Response::DeleteShareGroupOffsets(answer) => {
             (answer.error_code, answer.responses.iter().map(|it| code(it.error_code)).collect())
         }
         other => panic!("{other:?}"),

@@ -16,7 +16,8 @@ mod members;
 mod topologies;
 
 use harness::{Cluster, Coordinator};
-use headwater_group::{Api, Response, StreamsHeartbeatAnswer};
+use headwater_group::StreamsHeartbeatAnswer;
+use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::streams_group_describe::{
     DescribedGroup, StreamsGroupDescribeRequest,
 };

@@ -2,7 +2,7 @@
 
 use crate::harness::Coordinator;
 use crate::{Beat, alive, coordinator, having, joining};
-use headwater_group::{Api, Response};
+use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::delete_groups::DeleteGroupsRequest;
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,

@@ -4,7 +4,7 @@
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::groups::{answer_to, ask};
-use headwater_group::Api;
+use headwater_group::internal::Api;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::consumer_group_heartbeat::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse,

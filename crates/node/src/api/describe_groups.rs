@@ -3,7 +3,7 @@
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::groups::{answer_to, ask_about};
-use headwater_group::{Api, Response};
+use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::describe_groups::{
     DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup,
 };

@@ -3,7 +3,7 @@
 use crate::authorizer::Operation;
 use crate::call::{Answer, Call};
 use crate::groups::{answer_to, ask};
-use headwater_group::{Api, Response};
+use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::leave_group::{
     LeaveGroupRequest, LeaveGroupResponse, MemberIdentity,
 };

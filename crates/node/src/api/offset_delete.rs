@@ -3,7 +3,7 @@
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::groups::{answer_to, ask_each};
-use headwater_group::Api;
+use headwater_group::internal::Api;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::offset_delete::{
     OffsetDeleteRequest, OffsetDeleteRequestTopic, OffsetDeleteResponse,

@@ -6,7 +6,7 @@ use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::features::has_share_groups;
 use crate::groups::ask_about_then;
-use headwater_group::internal::{ShareAnswer, ShareApi};
+use headwater_group::internal::{Api, Response};
 use headwater_protocol::messages::share_group_describe::{
     DescribedGroup, Member, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };
@@ -25,11 +25,11 @@ pub(super) fn handle(
             ids.into_iter().map(|id| refused(id, ErrorCode::UnsupportedVersion, TURNED_OFF));
         return answer(groups.collect());
     }
-    ask_about_then::<ShareApi, DescribedGroup, _>(
+    ask_about_then(
         call,
         Operation::Describe,
         ids,
-        ShareApi::Describe,
+        Api::ShareGroupDescribe,
         described,
         move |call, mut groups| {
             for group in groups.iter_mut().filter(|one| one.error_code == ErrorCode::None.code()) {
@@ -49,9 +49,9 @@ pub(super) fn handle(
     )
 }
 
-fn described(answer: ShareAnswer) -> Vec<DescribedGroup> {
+fn described(answer: Response) -> Vec<DescribedGroup> {
     match answer {
-        ShareAnswer::Describe(groups) => groups,
+        Response::ShareGroupDescribe(groups) => groups,
         _ => Vec::new(),
     }
 }

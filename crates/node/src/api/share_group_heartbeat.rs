@@ -3,8 +3,8 @@
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::features::has_share_groups;
-use crate::groups::ask_share_group;
-use headwater_group::internal::{ShareAnswer, ShareApi};
+use crate::groups::{answer_to, ask_share_group};
+use headwater_group::internal::Api;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::share_group_heartbeat::{
     ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse,
@@ -28,10 +28,12 @@ pub(super) fn handle(
     if topics.iter().any(|topic| !call.allows(Operation::Describe, Resource::Topic(topic))) {
         return Answer::Now(request.refused(ErrorCode::TopicAuthorizationFailed, None));
     }
-    ask_share_group(call, &group, ShareApi::Heartbeat(request), |answer| match answer {
-        ShareAnswer::Heartbeat(answer) => Some(answer),
-        _ => None,
-    })
+    ask_share_group(
+        call,
+        &group,
+        Api::ShareGroupHeartbeat(request),
+        answer_to!(ShareGroupHeartbeat),
+    )
 }
 
 /// The error and its message, unless share groups are on and the sender has the permission.

@@ -8,7 +8,7 @@ use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::groups::{ask_about_then, ask_share_group};
 use crate::share_state::{answer_as_leader, ask_leaders, ask_states};
-use headwater_group::internal::{ShareAnswer, ShareApi};
+use headwater_group::internal::{Api, Response};
 use headwater_protocol::Refuse;
 use headwater_protocol::extension::share::{ShareProgress, is_addressed_to_leader};
 use headwater_protocol::messages::alter_share_group_offsets::{
@@ -57,11 +57,11 @@ pub(super) fn describe(
             (None, None) => whole.push(group_id),
         }
     }
-    ask_about_then::<ShareApi, Known, _>(
+    ask_about_then(
         call,
         Operation::Describe,
         whole,
-        ShareApi::Partitions,
+        Api::ShareGroupPartitions,
         known,
         move |call, known| {
             for (group_id, partitions) in known {
@@ -93,9 +93,9 @@ fn each_once(request: DescribeShareGroupOffsetsRequest) -> BTreeMap<Str, Option<
     groups
 }
 
-fn known(answer: ShareAnswer) -> Vec<Known> {
+fn known(answer: Response) -> Vec<Known> {
     match answer {
-        ShareAnswer::Partitions(groups) => groups,
+        Response::ShareGroupPartitions(groups) => groups,
         _ => Vec::new(),
     }
 }
@@ -227,8 +227,8 @@ pub(super) fn alter(
         }
         is_allowed
     });
-    ask_share_group(call, &group, ShareApi::AlterOffsets(request), move |answer| {
-        let ShareAnswer::AlterOffsets(mut answer) = answer else { return None };
+    ask_share_group(call, &group, Api::AlterShareGroupOffsets(request), move |answer| {
+        let Response::AlterShareGroupOffsets(mut answer) = answer else { return None };
         if answer.error_code == ErrorCode::None.code() {
             answer.responses.extend(denied);
         }
@@ -256,8 +256,8 @@ pub(super) fn delete(
         }
         is_allowed
     });
-    ask_share_group(call, &group, ShareApi::DeleteOffsets(request), move |answer| {
-        let ShareAnswer::DeleteOffsets(mut answer) = answer else { return None };
+    ask_share_group(call, &group, Api::DeleteShareGroupOffsets(request), move |answer| {
+        let Response::DeleteShareGroupOffsets(mut answer) = answer else { return None };
         if answer.error_code == ErrorCode::None.code() {
             answer.responses.extend(denied);
         }

@@ -3,7 +3,7 @@
 use crate::authorizer::Operation;
 use crate::call::{Answer, Call};
 use crate::groups::{answer_to, ask};
-use headwater_group::Api;
+use headwater_group::internal::Api;
 use headwater_protocol::messages::sync_group::{SyncGroupRequest, SyncGroupResponse};
 
 pub(super) fn handle(call: &mut Call<'_>, request: SyncGroupRequest) -> Answer<SyncGroupResponse> {

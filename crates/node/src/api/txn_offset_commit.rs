@@ -8,7 +8,7 @@ use crate::call::{Answer, Call};
 use crate::coordinators::{InTransaction, OFFSETS_TOPIC};
 use crate::groups::{answer_to, ask_in_transaction};
 use crate::transactions::verify;
-use headwater_group::Api;
+use headwater_group::internal::Api;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::offset_commit::{
     OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic,

@@ -5,8 +5,8 @@ use crate::call::{Answer, Call};
 use crate::coordinators::{InTransaction, OFFSETS_TOPIC, partition_of};
 use crate::outbox::Wake;
 use crate::parked::{Parked, Progress};
-use headwater_group::internal::{AnyApi, AnyResponse, ShareAnswer, ShareApi};
-use headwater_group::{Api, Caller, Response};
+use headwater_group::Caller;
+use headwater_group::internal::{Api, Request, Response};
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
 use std::collections::{BTreeMap, BTreeSet};
@@ -15,54 +15,21 @@ use std::collections::{BTreeMap, BTreeSet};
 macro_rules! answer_to {
     ($api:ident) => {
         |response| match response {
-            headwater_group::Response::$api(answer) => Some(answer),
+            headwater_group::internal::Response::$api(answer) => Some(answer),
             _ => None,
         }
     };
 }
 pub(crate) use answer_to;
 
-/// One of the two families of requests that groups answer.
-pub(crate) trait GroupApi: Into<AnyApi> {
-    type Response: 'static;
-
-    /// `None` for a response of the other family.
-    fn own(response: AnyResponse) -> Option<Self::Response>;
-}
-
-impl GroupApi for Api {
-    type Response = Response;
-
-    fn own(response: AnyResponse) -> Option<Response> {
-        match response {
-            AnyResponse::Group(response) => Some(response),
-            AnyResponse::Share(_) => None,
-        }
-    }
-}
-
-impl GroupApi for ShareApi {
-    type Response = ShareAnswer;
-
-    fn own(response: AnyResponse) -> Option<ShareAnswer> {
-        match response {
-            AnyResponse::Share(answer) => Some(*answer),
-            AnyResponse::Group(_) => None,
-        }
-    }
-}
-
 /// Sends a request to one share group. `finish` builds the response, or closes the connection.
 pub(crate) fn ask_share_group<T: 'static>(
     call: &mut Call<'_>,
     group: &str,
-    api: ShareApi,
-    finish: impl FnOnce(ShareAnswer) -> Option<T> + Send + 'static,
+    api: Api,
+    finish: impl FnOnce(Response) -> Option<T> + Send + 'static,
 ) -> Answer<T> {
-    let asked = BTreeMap::from([(call.group_partition(group), api)]);
-    ask_groups(call, None, asked, None, |_, answers| {
-        answered(answers.into_iter().next().and_then(finish))
-    })
+    ask_then(call, group, api, |_, response| answered(response.and_then(finish)))
 }
 
 /// Sends a request to one group, if the sender may perform `operation` on it. [`answer_to`] makes `pick`.
@@ -103,18 +70,16 @@ pub(crate) fn ask_about<G: Send + 'static, T: 'static>(
     pick: fn(Response) -> Vec<G>,
     finish: impl FnOnce(&mut Call<'_>, Vec<G>) -> T + Send + 'static,
 ) -> Answer<T> {
-    ask_about_then::<Api, G, T>(call, operation, groups, api, pick, |call, told| {
-        Answer::Now(finish(call, told))
-    })
+    ask_about_then(call, operation, groups, api, pick, |call, told| Answer::Now(finish(call, told)))
 }
 
-/// Like `ask_about`, for any `GroupApi`. `then` may park the request again.
-pub(crate) fn ask_about_then<A: GroupApi + 'static, G: Send + 'static, T: 'static>(
+/// Like `ask_about`, but `then` may park the request again.
+pub(crate) fn ask_about_then<G: Send + 'static, T: 'static>(
     call: &mut Call<'_>,
     operation: Operation,
     groups: Vec<Str>,
-    api: impl Fn(Vec<Str>) -> A,
-    pick: fn(A::Response) -> Vec<G>,
+    api: impl Fn(Vec<Str>) -> Api,
+    pick: fn(Response) -> Vec<G>,
     then: impl FnOnce(&mut Call<'_>, Vec<G>) -> Answer<T> + Send + 'static,
 ) -> Answer<T> {
     let groups: BTreeSet<Str> = groups.into_iter().collect();
@@ -129,15 +94,10 @@ pub(crate) fn ask_about_then<A: GroupApi + 'static, G: Send + 'static, T: 'stati
     }
     let mut told = match refused.is_empty() {
         true => Vec::new(),
-        false => {
-            let request: AnyApi = api(refused).into();
-            A::own(request.refuse(ErrorCode::GroupAuthorizationFailed))
-                .map(pick)
-                .unwrap_or_default()
-        }
+        false => pick(api(refused).refuse(ErrorCode::GroupAuthorizationFailed)),
     };
     let asked = asked.into_iter().map(|(partition, groups)| (partition, api(groups))).collect();
-    ask_groups::<A, T>(call, None, asked, None, move |call, responses| {
+    ask_groups(call, None, asked, None, move |call, responses| {
         told.extend(responses.into_iter().flat_map(pick));
         then(call, told)
     })
@@ -186,19 +146,19 @@ pub(crate) fn ask_in_transaction<T: 'static>(
     })
 }
 
-fn ask_groups<A: GroupApi + 'static, T: 'static>(
+fn ask_groups<T: 'static>(
     call: &mut Call<'_>,
     deadline_ms: Option<u64>,
-    asked: BTreeMap<i32, A>,
+    asked: BTreeMap<i32, Api>,
     transaction: Option<InTransaction>,
-    finish: impl FnOnce(&mut Call<'_>, Vec<A::Response>) -> Answer<T> + Send + 'static,
+    finish: impl FnOnce(&mut Call<'_>, Vec<Response>) -> Answer<T> + Send + 'static,
 ) -> Answer<T> {
     // Another broker may be the coordinator by now. Our members would keep reading the same partitions as its members.
     if call.node.is_left_behind() {
         return Answer::Close;
     }
     let Some(ticket) = call.ticket() else { return Answer::Close };
-    let mut waiting = AwaitGroups::<A, T> { responses: BTreeMap::new(), open: 0, finish: None };
+    let mut waiting = AwaitGroups { responses: BTreeMap::new(), open: 0, finish: None };
     for (partition, api) in asked {
         let caller = Caller {
             client_id: call.context.client_id.clone().unwrap_or(Str::from_static("")),
@@ -206,9 +166,8 @@ fn ask_groups<A: GroupApi + 'static, T: 'static>(
             api_version: call.api_version,
             fresh_id: call.node.member_ids.fresh(),
         };
-        let api: AnyApi = api.into();
         let response = match call.node.groups.hosted(partition) {
-            Ok(hosted) => hosted.ask(call, ticket, (caller, api), transaction),
+            Ok(hosted) => hosted.ask(call, ticket, Request { caller, api }, transaction),
             Err(error) => Some(api.refuse(error)),
         };
         waiting.open += usize::from(response.is_none());
@@ -225,38 +184,31 @@ fn answered<T>(answer: Option<T>) -> Answer<T> {
     answer.map_or(Answer::Close, Answer::Now)
 }
 
-type Finish<R, T> = Box<dyn FnOnce(&mut Call<'_>, Vec<R>) -> Answer<T> + Send>;
+type Finish<T> = Box<dyn FnOnce(&mut Call<'_>, Vec<Response>) -> Answer<T> + Send>;
 
 /// A request that waits for the groups of some partitions.
-struct AwaitGroups<A: GroupApi, T> {
+struct AwaitGroups<T> {
     /// By partition; `None` until it has answered.
-    responses: BTreeMap<i32, Option<AnyResponse>>,
+    responses: BTreeMap<i32, Option<Response>>,
     /// The number of outstanding responses.
     open: usize,
     /// Taken when it is called.
-    finish: Option<Finish<A::Response, T>>,
+    finish: Option<Finish<T>>,
 }
 
-impl<A: GroupApi, T> AwaitGroups<A, T> {
-    fn take(&mut self) -> Vec<A::Response> {
-        std::mem::take(&mut self.responses).into_values().flatten().filter_map(A::own).collect()
+impl<T> AwaitGroups<T> {
+    fn take(&mut self) -> Vec<Response> {
+        std::mem::take(&mut self.responses).into_values().flatten().collect()
     }
 }
 
-impl<A: GroupApi, T> Parked for AwaitGroups<A, T> {
+impl<T> Parked for AwaitGroups<T> {
     type Response = T;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<T> {
         let is_late = matches!(wake, Wake::Deadline);
-        let answer = match wake {
-            Wake::Group(answer) => {
-                let (partition, response) = *answer;
-                Some((partition, AnyResponse::Group(response)))
-            }
-            Wake::Job(answer) => answer.downcast::<(i32, AnyResponse)>().ok().map(|answer| *answer),
-            _ => None,
-        };
-        if let Some((partition, response)) = answer
+        if let Wake::Group(answer) = wake
+            && let (partition, response) = *answer
             && let Some(place @ None) = self.responses.get_mut(&partition)
         {
             *place = Some(response);

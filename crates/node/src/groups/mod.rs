@@ -21,8 +21,7 @@ use crate::facts::Fact;
 use crate::node::Node;
 use crate::outbox::{Outbox, Wake};
 use crate::shell::Due;
-use headwater_group::News;
-use headwater_group::internal::{AllGroups, AnyEvent, AnyNews, AnyResponse};
+use headwater_group::internal::{CoordinatorEvent, GroupCoordinator, News, Response};
 use headwater_metadata::image::{Delta, TopicImage};
 use headwater_protocol::records::Codec;
 use headwater_protocol::wire::Str;
@@ -32,18 +31,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use world::SeenBy;
 
-impl Kind for AllGroups {
+impl Kind for GroupCoordinator {
     const TOPIC: &'static str = OFFSETS_TOPIC;
 
     fn due(partition: i32) -> Due {
         Due::Groups(partition)
     }
 
-    fn wake(partition: i32, response: AnyResponse) -> Wake {
-        match response {
-            AnyResponse::Group(response) => Wake::Group(Box::new((partition, response))),
-            share @ AnyResponse::Share(_) => Wake::Job(Box::new((partition, share))),
-        }
+    fn wake(partition: i32, response: Response) -> Wake {
+        Wake::Group(Box::new((partition, response)))
     }
 
     fn world(node: &Node, sender: Option<&RequestContext>) -> Arc<Self::World> {
@@ -61,19 +57,19 @@ impl Kind for AllGroups {
             .unwrap_or_default()
     }
 
-    fn deliver(node: &Node, from: &Hosted<Self>, event: AnyEvent, out: &mut Outbox) {
+    fn deliver(node: &Node, from: &Hosted<Self>, event: CoordinatorEvent, out: &mut Outbox) {
         match event {
-            AnyEvent::Group(event) => node.facts().note(Fact::Group { event }),
-            AnyEvent::ChangeStates(change) => states::change(node, from, change, out),
+            CoordinatorEvent::Group(event) => node.facts().note(Fact::Group { event }),
+            CoordinatorEvent::ChangeStates(change) => states::change(node, from, change, out),
         }
     }
 }
 
-impl Coordinator<AllGroups> {
+impl Coordinator<GroupCoordinator> {
     /// Notifies the groups of an ACL change, because a member's regex subscription may now match other topics.
     pub fn tell_of_acls(&self, old: &Acls, new: &Acls, out: &mut Outbox) {
         if old != new {
-            let news = [AnyNews::Cluster(News::TopicsChanged)];
+            let news = [News::TopicsChanged];
             self.all().iter().for_each(|hosted| hosted.tell(&news, out));
         }
     }
@@ -109,7 +105,7 @@ impl MemberIds {
 }
 
 /// The part of a change that concerns groups.
-fn news(delta: &Delta) -> Vec<AnyNews> {
+fn news(delta: &Delta) -> Vec<News> {
     let deleted = delta.topics_deleted.iter().map(|topic| (topic.id, Str::from(&*topic.name)));
     let deleted: Vec<_> = deleted.collect();
     let grown = |old: &TopicImage, new: &TopicImage| old.partition_count() != new.partition_count();
@@ -118,10 +114,10 @@ fn news(delta: &Delta) -> Vec<AnyNews> {
         || delta.topics_changed.iter().any(|change| grown(&change.old, &change.new));
     let mut news = Vec::new();
     if !deleted.is_empty() {
-        news.push(AnyNews::Cluster(News::TopicsDeleted(deleted)));
+        news.push(News::TopicsDeleted(deleted));
     }
     if changed {
-        news.push(AnyNews::Cluster(News::TopicsChanged));
+        news.push(News::TopicsChanged);
     }
     news
 }

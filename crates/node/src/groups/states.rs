@@ -4,7 +4,7 @@ use crate::coordinators::Hosted;
 use crate::node::Node;
 use crate::outbox::Outbox;
 use crate::share_state::StateDone;
-use headwater_group::internal::{AllGroups, AnyNews, Failures, StateChange, Step};
+use headwater_group::internal::{Failures, GroupCoordinator, News, StateChange, Step};
 use headwater_protocol::extension::share::Fence;
 use headwater_protocol::wire::Str;
 use headwater_share::internal::{ShareKey, StateOp};
@@ -26,7 +26,12 @@ struct Running {
 }
 
 /// Submits all steps. The machine gets one notification when the last has ended.
-pub(super) fn change(node: &Node, from: &Hosted<AllGroups>, change: StateChange, out: &mut Outbox) {
+pub(super) fn change(
+    node: &Node,
+    from: &Hosted<GroupCoordinator>,
+    change: StateChange,
+    out: &mut Outbox,
+) {
     // Without its log the coordinator sends nothing, and the machine's timer ends the change.
     let Ok(end) = from.partition().committed_end(from.epoch()) else { return };
     let topic = from.partition().id().topic;
@@ -83,7 +88,7 @@ impl Running {
         if let Ok(hosted) = node.groups.hosted(partition)
             && hosted.epoch() == epoch
         {
-            hosted.tell(&[AnyNews::StatesChanged(self.number, failures)], out);
+            hosted.tell(&[News::StatesChanged(self.number, failures)], out);
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::coordinators::{Coordinator, Hosted};
 use crate::node::View;
 use crate::outbox::Outbox;
 use crate::partition::Partition;
-use headwater_group::internal::AllGroups;
+use headwater_group::internal::GroupCoordinator;
 use headwater_protocol::wire::Str;
 use headwater_types::{Now, Offset};
 use std::collections::BTreeMap;
@@ -62,7 +62,7 @@ pub struct GroupStatuses {
     pub offsets_count: usize,
 }
 
-impl Coordinator<AllGroups> {
+impl Coordinator<GroupCoordinator> {
     /// The current state of the groups, and the number of out-of-range offsets of each. Logs that were unused since
     /// startup are opened in the background.
     pub fn statuses(
@@ -114,7 +114,7 @@ fn lag(partition: &Partition, committed: i64) -> (Option<i64>, bool) {
     (Some(if has_read_all { 0 } else { lag }), committed < ends.log_start.0)
 }
 
-fn add(all: &mut GroupStatuses, left: &mut usize, hosted: &Hosted<AllGroups>) {
+fn add(all: &mut GroupStatuses, left: &mut usize, hosted: &Hosted<GroupCoordinator>) {
     hosted.with_machine(|groups| {
         for (group, state, members) in groups.share_figures() {
             let kind = "share";
@@ -129,7 +129,7 @@ fn add(all: &mut GroupStatuses, left: &mut usize, hosted: &Hosted<AllGroups>) {
                 });
             }
         }
-        for figures in groups.groups().figures() {
+        for figures in groups.figures() {
             *all.counts.entry((figures.kind(), figures.state())).or_default() += 1;
             let count = figures.offsets().count();
             all.offsets_count += count;
