@@ -8,7 +8,8 @@ use crate::shared::Shared;
 use headwater_client::core::{Address, CallError, ConnectionConfig};
 use headwater_client::names::{Fallback, look_up};
 use headwater_client::{Connection, Security, TcpTransport};
-use headwater_node::{PeerConnection, PeerIdentity};
+use headwater_node::PeerIdentity;
+use headwater_node::internal::PeerConnection;
 use headwater_protocol::Request;
 use headwater_protocol::messages::describe_configs::{
     DescribeConfigsRequest, DescribeConfigsResource,
@@ -34,21 +35,21 @@ pub(crate) const CLIENT_ID_PREFIXES: [&str; 5] = [
     "headwater-verifications-",
     "headwater-markers-",
     "headwater-transactional-ids-",
-    SHARES_CLIENT_ID_PREFIX,
+    "headwater-shares-",
 ];
-
-/// The `client.id` prefix of connections for share groups.
-pub(crate) const SHARES_CLIENT_ID_PREFIX: &str = "headwater-shares-";
 
 /// The `client.id` of a broker's connection.
 pub(crate) fn client_id(me: BrokerId, connection: PeerConnection) -> String {
-    let [replica, verifications, markers, ids, _] = CLIENT_ID_PREFIXES;
+    let [replica, verifications, markers, ids, shares] = CLIENT_ID_PREFIXES;
     match connection {
         PeerConnection::Records => format!("{replica}{me}"),
         PeerConnection::Reports => format!("{replica}{me}-reports"),
         PeerConnection::Verifications => format!("{verifications}{me}"),
         PeerConnection::Markers => format!("{markers}{me}"),
         PeerConnection::TransactionalIds => format!("{ids}{me}"),
+        PeerConnection::ShareState(_)
+        | PeerConnection::ShareOffsets
+        | PeerConnection::DeadLetters => format!("{shares}{me}"),
     }
 }
 
@@ -120,17 +121,8 @@ impl Target {
         kind: PeerConnection,
         answer_bytes_max: usize,
     ) -> Result<Connection, PeerError> {
-        self.dial_as(client_id(self.me, kind), answer_bytes_max).await
-    }
-
-    /// Like `dial`, with the given `client.id`.
-    pub async fn dial_as(
-        &self,
-        client_id: String,
-        answer_bytes_max: usize,
-    ) -> Result<Connection, PeerError> {
         let config = ConnectionConfig {
-            client_id: Some(client_id.into()),
+            client_id: Some(client_id(self.me, kind).into()),
             // No idle timeout: the node sends the next request only after it has processed the last response.
             idle_ms_max: u64::MAX,
             response_bytes_max: answer_bytes_max,

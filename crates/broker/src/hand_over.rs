@@ -5,7 +5,7 @@ use crate::dial::{PeerError, Target, call};
 use crate::metadata::insist;
 use crate::shared::Shared;
 use headwater_metadata::command::{BrokerStateChange, ChangeBrokerState, Command};
-use headwater_node::PeerConnection;
+use headwater_node::internal::PeerConnection;
 use headwater_protocol::messages::api_versions::ApiVersionsRequest;
 use headwater_types::{BrokerId, EndOffset};
 use std::sync::Arc;
@@ -51,7 +51,7 @@ pub(crate) async fn hand_over(shared: &Arc<Shared>) {
     });
     let partitions = u32::try_from(view.image.partition_count()).unwrap_or(u32::MAX);
     let work = TIME_PER_PARTITION * partitions;
-    let mut decision = std::pin::pin!(insist(shared, controller, &leaving));
+    let mut decision = std::pin::pin!(insist(shared, controller, leaving));
     let mut decided = timeout(DECISION_TIMEOUT + grace, &mut decision).await;
     // Wait longer only if there is an active controller that may be working on the command.
     if decided.is_err() && controller.quorum().leader.is_some() {

@@ -95,7 +95,6 @@ mod repeats;
 mod replica_changes;
 mod schemas;
 mod security;
-mod share_peers;
 mod shared;
 mod socket;
 mod start;

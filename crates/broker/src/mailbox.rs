@@ -1,7 +1,8 @@
 //! Passes messages from other threads to a worker, with a queue and a wake-up.
 
 use crate::places::Place;
-use headwater_node::{Ticket, Wake};
+use headwater_node::Ticket;
+use headwater_node::internal::Wake;
 use parking_lot::Mutex;
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;

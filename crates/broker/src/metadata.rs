@@ -20,6 +20,7 @@ use headwater_log::{Disk, FolderError, survey_folder};
 use headwater_metadata::command::{Command, CommandError, CommandReply};
 use headwater_metadata::config::{BrokerConfig, Layers, ServerConfig};
 use headwater_metadata::image::{Endpoint, Image, Vote};
+use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply};
 use headwater_node::quorum::{QuorumReplica, QuorumSource, QuorumStatus};
 use headwater_node::start;
 use headwater_node::{Node, Outbox};
@@ -256,8 +257,8 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     let Some(controller) = shared.controller.get() else { return Err(StartError::Panicked) };
     // The response may arrive before the metadata has caught up. The log directories must not be checked against stale
     // metadata.
-    let committed = match insist(shared, controller, &Command::DescribeQuorum).await? {
-        CommandReply::Quorum(quorum) => quorum.high_watermark,
+    let committed = match insist(shared, controller, Command::DescribeQuorum).await? {
+        OpenReply::Plain(CommandReply::Quorum(quorum)) => quorum.high_watermark,
         other => return Err(StartError::CannotJoin(format!("the controller answers {other:?}"))),
     };
     let is_current =
@@ -292,7 +293,7 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     registration.fenced = !is_alone;
     // The same incarnation may register twice, so a lost response is harmless.
     let command = || start::registration_command(&shared.node, registration.clone());
-    while let Err(error) = insist(shared, controller, &command()).await {
+    while let Err(error) = insist(shared, controller, command()).await {
         // A delayed registration from an earlier process may have arrived first.
         if !matches!(&error, StartError::Refused(refusal) if refusal.code == ErrorCode::StaleBrokerEpoch)
         {
@@ -311,7 +312,7 @@ pub(crate) async fn join(prepared: &Prepared) -> Result<(), StartError> {
     }
     // The broker is fenced, so no replica in an empty log directory can have been elected yet.
     if let Some(lost) = start::lost_directories(&shared.node).filter(|_| !is_alone) {
-        insist(shared, controller, &Command::LoseDirectories(lost)).await?;
+        insist(shared, controller, Command::LoseDirectories(lost)).await?;
     }
     start::note_begun(&shared.node)?;
     Ok(())
@@ -355,8 +356,9 @@ fn is_registered(shared: &Shared) -> bool {
 pub(crate) async fn insist(
     shared: &Shared,
     controller: &ControllerHandle,
-    command: &Command,
-) -> Result<CommandReply, StartError> {
+    command: impl Into<OpenCommand>,
+) -> Result<OpenReply, StartError> {
+    let command: OpenCommand = command.into();
     loop {
         match ask(controller, command.clone()).await {
             Ok(reply) => {
@@ -385,11 +387,11 @@ fn is_temporary(code: ErrorCode) -> bool {
 /// Submits a command to the active controller.
 pub(crate) async fn ask(
     controller: &ControllerHandle,
-    command: Command,
-) -> Result<CommandReply, CommandError> {
+    command: impl Into<OpenCommand>,
+) -> OpenOutcome {
     let (answer, answered) = oneshot::channel();
-    controller.submit_to_leader(
-        command,
+    controller.submit_open_to_leader(
+        command.into(),
         Box::new(move |outcome| {
             let _ = answer.send(outcome);
         }),

@@ -5,11 +5,12 @@
 //! because their responses cause appends too. One more sends all other requests.
 
 use crate::dial::{PeerError, Target, call};
-use crate::share_peers;
 use crate::shared::Shared;
 use headwater_client::{Address, CallError, Connection};
-use headwater_node::internal::ShareAsk;
-use headwater_node::{Ask, Outbox, PeerConnection, PeerRequest, PeerResponse};
+use headwater_node::Outbox;
+use headwater_node::internal::{
+    OutboundRequest, PeerConnection, PeerRequest, PeerResponse, RequestId,
+};
 use headwater_types::BrokerId;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -31,7 +32,7 @@ struct Threads {
     is_stopped: bool,
 }
 
-type Thread = (mpsc::UnboundedSender<Outgoing>, JoinHandle<()>);
+type Thread = (mpsc::UnboundedSender<Box<OutboundRequest>>, JoinHandle<()>);
 
 /// The requests that one thread carries.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,26 +42,18 @@ enum Traffic {
     Other,
 }
 
-/// A request for another broker.
-pub(crate) enum Outgoing {
-    Ask(Box<Ask>),
-    Share(Box<ShareAsk>),
-}
-
 impl Peers {
-    pub fn send(&self, shared: &Arc<Shared>, ask: Outgoing) {
+    pub fn send(&self, shared: &Arc<Shared>, request: Box<OutboundRequest>) {
         let mut threads = self.0.lock();
         if threads.is_stopped {
             return;
         }
-        let traffic = match &ask {
-            Outgoing::Ask(ask) if ask.connection == PeerConnection::Records => {
-                Traffic::Records(ask.broker)
-            }
-            Outgoing::Ask(_) => Traffic::Other,
-            Outgoing::Share(_) => Traffic::Shares,
+        let traffic = match request.id.connection {
+            PeerConnection::Records => Traffic::Records(request.id.broker),
+            connection if connection.is_for_share_groups() => Traffic::Shares,
+            _ => Traffic::Other,
         };
-        let (asks, _) = match threads.running.entry(traffic) {
+        let (requests, _) = match threads.running.entry(traffic) {
             Entry::Occupied(running) => running.into_mut(),
             Entry::Vacant(place) => match start(shared, traffic) {
                 Ok(thread) => place.insert(thread),
@@ -70,7 +63,7 @@ impl Peers {
             },
         };
         // The thread ends only when it is stopped, or after a panic that it has reported.
-        let _ = asks.send(ask);
+        let _ = requests.send(request);
     }
 
     /// Stops the threads. No response reaches the node afterwards.
@@ -86,20 +79,20 @@ impl Peers {
 }
 
 fn start(shared: &Arc<Shared>, traffic: Traffic) -> std::io::Result<Thread> {
-    let (asks, receiver) = mpsc::unbounded_channel();
+    let (requests, receiver) = mpsc::unbounded_channel();
     let name = match traffic {
         Traffic::Records(leader) => format!("fetcher-{leader}"),
         Traffic::Shares => "share-peers".to_owned(),
         Traffic::Other => "headwater-peers".to_owned(),
     };
     let weak = Arc::downgrade(shared);
-    Ok((asks, std::thread::Builder::new().name(name).spawn(move || run(&weak, receiver))?))
+    Ok((requests, std::thread::Builder::new().name(name).spawn(move || run(&weak, receiver))?))
 }
 
-fn run(shared: &Weak<Shared>, asks: mpsc::UnboundedReceiver<Outgoing>) {
+fn run(shared: &Weak<Shared>, requests: mpsc::UnboundedReceiver<Box<OutboundRequest>>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     match runtime {
-        Ok(runtime) => runtime.block_on(serve(shared, asks)),
+        Ok(runtime) => runtime.block_on(serve(shared, requests)),
         Err(_) => {
             if let Some(shared) = shared.upgrade() {
                 shared.cannot_go_on("the thread for other brokers has no runtime");
@@ -109,46 +102,42 @@ fn run(shared: &Weak<Shared>, asks: mpsc::UnboundedReceiver<Outgoing>) {
 }
 
 /// Gives each request to the task of its connection. All tasks end with this one.
-async fn serve(shared: &Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Outgoing>) {
-    let (mut links, mut lanes) = (BTreeMap::new(), BTreeMap::new());
-    while let Some(ask) = asks.recv().await {
-        match ask {
-            Outgoing::Ask(ask) => {
-                let link = links.entry((ask.broker, ask.connection));
-                let _ = link.or_insert_with(|| spawn(shared, carry)).send(ask);
-            }
-            Outgoing::Share(ask) => {
-                let lane = lanes.entry((ask.broker, ask.lane));
-                let _ = lane.or_insert_with(|| spawn(shared, share_peers::carry)).send(ask);
-            }
-        }
+async fn serve(shared: &Weak<Shared>, mut requests: mpsc::UnboundedReceiver<Box<OutboundRequest>>) {
+    let mut queues = BTreeMap::new();
+    while let Some(request) = requests.recv().await {
+        let queue = queues.entry(request.id.key()).or_insert_with(|| {
+            let (queue, receiver) = mpsc::unbounded_channel();
+            tokio::spawn(carry(Weak::clone(shared), receiver));
+            queue
+        });
+        let _ = queue.send(request);
     }
 }
 
-/// Starts a connection's task, and returns its queue.
-fn spawn<T, F: Future<Output = ()> + Send + 'static>(
-    shared: &Weak<Shared>,
-    task: impl FnOnce(Weak<Shared>, mpsc::UnboundedReceiver<T>) -> F,
-) -> mpsc::UnboundedSender<T> {
-    let (queue, receiver) = mpsc::unbounded_channel();
-    tokio::spawn(task(Weak::clone(shared), receiver));
-    queue
-}
-
 /// Sends the requests of one connection. A newer request replaces one that is still in flight.
-async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>) {
+async fn carry(shared: Weak<Shared>, mut requests: mpsc::UnboundedReceiver<Box<OutboundRequest>>) {
     let (mut connection, mut last) = (None, 0);
-    let mut next = next_ask(&mut asks, &mut last).await;
+    let mut next = next_request(&mut requests, &mut last).await;
     let Some(broker) = shared.upgrade() else { return };
     let interference = Arc::clone(&broker.interference);
     drop(broker);
-    while let Some(ask) = next.take() {
+    while let Some(request) = next.take() {
         interference.until_resumed().await;
-        let Some(target) = shared.upgrade().map(|shared| Target::of(&shared, ask.broker)) else {
+        let Some(target) = shared.upgrade().map(|shared| Target::of(&shared, request.id.broker))
+        else {
             return;
         };
-        let newer = next_ask(&mut asks, &mut last);
-        let answer = match exchange(&mut connection, target, &ask, newer).await {
+        let newer = next_request(&mut requests, &mut last);
+        let outcome = if request.id.connection.is_for_share_groups() {
+            // The callers of these requests have deadlines, so the timeout includes the time to connect.
+            let timeout = Duration::from_millis(request.timeout_ms);
+            let exchanging = exchange(&mut connection, target, &request, newer);
+            let outcome = tokio::time::timeout(timeout, exchanging).await;
+            outcome.unwrap_or(Err(PeerError::Silent)).inspect_err(|_| connection = None)
+        } else {
+            exchange(&mut connection, target, &request, newer).await
+        };
+        let answer = match outcome {
             Ok(Exchange::Answered(response)) => Ok(response),
             Ok(Exchange::Replaced(newer)) => {
                 next = newer;
@@ -156,27 +145,16 @@ async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>
             }
             Err(error) => Err(error),
         };
-        let (told, over) = (Weak::clone(&shared), ask.connection);
-        let carry_out = move || {
-            tell(&told, |shared, out| {
-                let answer = answer.map_err(|error| {
-                    error.tell_of_stranger(ask.broker, shared);
-                    error.to_string()
-                });
-                let now = shared.clock.now();
-                shared.node.answered(&ask, answer, now, out);
-            });
-        };
-        match over {
+        let (weak, id) = (Weak::clone(&shared), request.id);
+        let handle = move || handle_response(&weak, id, answer);
+        if id.connection == PeerConnection::Markers {
             // Handling this response may write further markers to disk. Requests to other brokers must not wait for
             // that.
-            PeerConnection::Markers => drop(tokio::task::spawn_blocking(carry_out).await),
-            PeerConnection::Records
-            | PeerConnection::Reports
-            | PeerConnection::Verifications
-            | PeerConnection::TransactionalIds => carry_out(),
+            drop(tokio::task::spawn_blocking(handle).await);
+        } else {
+            handle();
         }
-        next = next_ask(&mut asks, &mut last).await;
+        next = next_request(&mut requests, &mut last).await;
     }
 }
 
@@ -184,51 +162,79 @@ async fn carry(shared: Weak<Shared>, mut asks: mpsc::UnboundedReceiver<Box<Ask>>
 /// after its replacement. The node expects no response to such a request.
 ///
 /// Cancel-safe.
-async fn next_ask(
-    asks: &mut mpsc::UnboundedReceiver<Box<Ask>>,
+async fn next_request(
+    requests: &mut mpsc::UnboundedReceiver<Box<OutboundRequest>>,
     last: &mut u64,
-) -> Option<Box<Ask>> {
+) -> Option<Box<OutboundRequest>> {
     loop {
-        let ask = asks.recv().await?;
-        if ask.number > *last {
-            *last = ask.number;
-            return Some(ask);
+        let request = requests.recv().await?;
+        if request.id.number > *last {
+            *last = request.id.number;
+            return Some(request);
         }
     }
 }
 
-/// Passes an input to the node, and delivers the resulting effects.
-pub(crate) fn tell(shared: &Weak<Shared>, what: impl FnOnce(&Arc<Shared>, &mut Outbox)) {
+/// Passes the outcome of a request to the node, and delivers the resulting effects.
+fn handle_response(
+    shared: &Weak<Shared>,
+    id: RequestId,
+    response: Result<PeerResponse, PeerError>,
+) {
     let Some(shared) = shared.upgrade() else { return };
-    let told = catch_unwind(AssertUnwindSafe(|| {
-        let mut out = Outbox::new();
-        what(&shared, &mut out);
+    let handled = catch_unwind(AssertUnwindSafe(|| {
+        log_failure(&shared, id, &response);
+        let (response, mut out) = (response.map_err(|error| error.to_string()), Outbox::new());
+        shared.node.handle_peer_response(id, response, shared.clock.now(), &mut out);
         shared.deliver(&mut out);
     }));
-    if told.is_err() {
+    if handled.is_err() {
         shared.cannot_go_on("an answer of another broker could not be carried out");
     }
 }
 
+/// Logs a connection to the wrong node, and a failed request of share groups. The node handles all other failures.
+fn log_failure(shared: &Shared, id: RequestId, response: &Result<PeerResponse, PeerError>) {
+    let broker = id.broker;
+    let is_news = |outcome: &str| {
+        let what = format!("requests of share groups to broker {broker} that {outcome}");
+        shared.repeats.is_news(&what, shared.clock.monotonic_ms())
+    };
+    match response {
+        Err(error @ PeerError::Stranger { .. }) => error.tell_of_stranger(broker, shared),
+        _ if !id.connection.is_for_share_groups() => {}
+        Ok(response) if response.denies_share_request() && is_news("were denied") => {
+            tracing::error!(
+                %broker,
+                "a broker has denied a request of share groups; grant the brokers' principal CLUSTER_ACTION on the cluster"
+            )
+        }
+        Err(error) if is_news("failed") => {
+            tracing::warn!(%broker, %error, "a request of share groups has not reached a broker");
+        }
+        _ => {}
+    }
+}
+
 /// A connection, and the address that it leads to.
-pub(crate) type Open = (Address, Connection);
+type Open = (Address, Connection);
 
 /// The outcome of a request that has not failed.
 enum Exchange {
     Answered(PeerResponse),
     /// A newer request arrived before the response, or the broker is stopping.
-    Replaced(Option<Box<Ask>>),
+    Replaced(Option<Box<OutboundRequest>>),
 }
 
 /// Sends a request, and waits for its response or for a `newer` request. Afterwards no request is in flight on `open`.
 async fn exchange(
     open: &mut Option<Open>,
     target: Option<Target>,
-    ask: &Ask,
-    newer: impl Future<Output = Option<Box<Ask>>>,
+    request: &OutboundRequest,
+    newer: impl Future<Output = Option<Box<OutboundRequest>>>,
 ) -> Result<Exchange, PeerError> {
     let (target, mut newer) = (target.ok_or(PeerError::NoAddress)?, pin!(newer));
-    let dial = || target.dial(ask.connection, ask.answer_bytes_max);
+    let dial = || target.dial(request.id.connection, request.response_bytes_max);
     let connection = match open.take() {
         Some((known, connection)) if known == target.address && !connection.is_closed() => {
             connection
@@ -238,7 +244,7 @@ async fn exchange(
             newer = &mut newer => return Ok(Exchange::Replaced(newer)),
         },
     };
-    let mut answer = pin!(send(&connection, ask));
+    let mut answer = pin!(send(&connection, request));
     let (kept, outcome) = tokio::select! {
         answer = &mut answer => (connection.clone(), answer.map(Exchange::Answered)),
         // The other broker may hold the old request for a while, so a new connection is faster. Keep the old connection
@@ -252,21 +258,38 @@ async fn exchange(
     Ok(outcome?)
 }
 
-async fn send(connection: &Connection, ask: &Ask) -> Result<PeerResponse, CallError> {
-    let timeout = Duration::from_millis(ask.timeout_ms);
-    match &ask.request {
-        PeerRequest::Fetch(request) => {
-            call(connection, request, timeout).await.map(PeerResponse::Fetch)
+async fn send(to: &Connection, request: &OutboundRequest) -> Result<PeerResponse, CallError> {
+    let timeout = Duration::from_millis(request.timeout_ms);
+    match &request.body {
+        PeerRequest::Fetch(it) => call(to, it, timeout).await.map(PeerResponse::Fetch),
+        PeerRequest::AddPartitionsToTxn(it) => {
+            call(to, it, timeout).await.map(PeerResponse::AddPartitionsToTxn)
         }
-        PeerRequest::AddPartitionsToTxn(request) => {
-            call(connection, request, timeout).await.map(PeerResponse::AddPartitionsToTxn)
+        PeerRequest::WriteTxnMarkers(it) => {
+            call(to, it, timeout).await.map(PeerResponse::WriteTxnMarkers)
         }
-        PeerRequest::ListTransactions(request) => {
-            call(connection, request, timeout).await.map(PeerResponse::ListTransactions)
+        PeerRequest::ListTransactions(it) => {
+            call(to, it, timeout).await.map(PeerResponse::ListTransactions)
         }
-        PeerRequest::WriteTxnMarkers(request) => {
-            call(connection, request, timeout).await.map(PeerResponse::WriteTxnMarkers)
+        PeerRequest::InitializeShareGroupState(it) => {
+            call(to, it, timeout).await.map(PeerResponse::InitializeShareGroupState)
         }
+        PeerRequest::ReadShareGroupState(it) => {
+            call(to, it, timeout).await.map(PeerResponse::ReadShareGroupState)
+        }
+        PeerRequest::WriteShareGroupState(it) => {
+            call(to, it, timeout).await.map(PeerResponse::WriteShareGroupState)
+        }
+        PeerRequest::DeleteShareGroupState(it) => {
+            call(to, it, timeout).await.map(PeerResponse::DeleteShareGroupState)
+        }
+        PeerRequest::ReadShareGroupStateSummary(it) => {
+            call(to, it, timeout).await.map(PeerResponse::ReadShareGroupStateSummary)
+        }
+        PeerRequest::DescribeShareGroupOffsets(it) => {
+            call(to, it, timeout).await.map(PeerResponse::DescribeShareGroupOffsets)
+        }
+        PeerRequest::Produce(it) => call(to, it, timeout).await.map(PeerResponse::Produce),
     }
 }
 
@@ -303,14 +326,12 @@ mod tests {
         writer.into_bytes().unwrap()
     }
 
-    fn fetch(answer_bytes_max: usize) -> Ask {
-        Ask {
-            broker: BrokerId(1),
-            connection: PeerConnection::Records,
-            number: 1,
+    fn fetch(response_bytes_max: usize) -> OutboundRequest {
+        OutboundRequest {
+            id: RequestId { broker: BrokerId(1), connection: PeerConnection::Records, number: 1 },
             timeout_ms: 300_000,
-            answer_bytes_max,
-            request: PeerRequest::Fetch(FetchRequest::default()),
+            response_bytes_max,
+            body: PeerRequest::Fetch(FetchRequest::default()),
         }
     }
 
@@ -366,9 +387,9 @@ mod tests {
             }
         });
         let mut open = None;
-        let mut fetch = async |answer_bytes_max| {
+        let mut fetch = async |response_bytes_max| {
             let answer =
-                exchange(&mut open, leader.clone(), &fetch(answer_bytes_max), pending()).await;
+                exchange(&mut open, leader.clone(), &fetch(response_bytes_max), pending()).await;
             answer
                 .map(|answer| matches!(answer, Exchange::Answered(PeerResponse::Fetch(it)) if it.responses.len() == 1))
                 .map_err(|error| error.to_string())
@@ -388,34 +409,32 @@ mod tests {
         tokio::spawn(
             async move { lead(listener.accept().await?.0, FetchResponse::default()).await },
         );
-        let (mut open, ask) = (None, fetch(1_000));
+        let (mut open, request) = (None, fetch(1_000));
         for _ in 0..2 {
-            let answered = exchange(&mut open, leader.clone(), &ask, pending()).await;
+            let answered = exchange(&mut open, leader.clone(), &request, pending()).await;
             assert!(matches!(answered, Ok(Exchange::Answered(_))));
             let newer = async { Some(Box::new(fetch(1_000))) };
-            let replaced = exchange(&mut open, leader.clone(), &ask, newer).await;
+            let replaced = exchange(&mut open, leader.clone(), &request, newer).await;
             assert!(matches!(replaced, Ok(Exchange::Replaced(Some(_)))));
         }
     }
 
     #[tokio::test]
     async fn a_request_that_arrives_after_a_newer_one_is_dropped() {
-        let (asks, mut receiver) = mpsc::unbounded_channel();
+        let (requests, mut receiver) = mpsc::unbounded_channel();
         for number in [1, 3, 2, 3, 4] {
-            let ask = Ask {
-                broker: BrokerId(1),
-                connection: PeerConnection::Records,
-                number,
+            let request = OutboundRequest {
+                id: RequestId { broker: BrokerId(1), connection: PeerConnection::Records, number },
                 timeout_ms: 0,
-                answer_bytes_max: 0,
-                request: PeerRequest::Fetch(FetchRequest::default()),
+                response_bytes_max: 0,
+                body: PeerRequest::Fetch(FetchRequest::default()),
             };
-            assert!(asks.send(Box::new(ask)).is_ok());
+            assert!(requests.send(Box::new(request)).is_ok());
         }
-        drop(asks);
+        drop(requests);
         let (mut last, mut sent) = (0, Vec::new());
-        while let Some(ask) = next_ask(&mut receiver, &mut last).await {
-            sent.push(ask.number);
+        while let Some(request) = next_request(&mut receiver, &mut last).await {
+            sent.push(request.id.number);
         }
         assert_eq!(sent, [1, 3, 4]);
     }

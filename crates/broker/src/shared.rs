@@ -12,7 +12,7 @@ use crate::latency::Latencies;
 use crate::logins::Logins;
 use crate::mailbox::{Mailbox, Message};
 use crate::mirror::Mirrors;
-use crate::peers::{Outgoing, Peers};
+use crate::peers::Peers;
 use crate::places::Places;
 use crate::repeats::Repeats;
 use crate::schemas::Lookups;
@@ -20,9 +20,10 @@ use crate::security::{Certificates, reload};
 use crate::tier::Tier;
 use crate::trust::Trust;
 use headwater_controller::ControllerHandle;
-use headwater_metadata::command::{Command, CommandError, CommandReply};
-use headwater_node::internal::ShareAsk;
-use headwater_node::{Ask, Asker, Due, Node, Outbox, Pool, Shell, Task, Ticket, Wake};
+use headwater_metadata::command::{Command, CommandReply};
+use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply};
+use headwater_node::internal::{OutboundRequest, Shell, Wake};
+use headwater_node::{Asker, Due, Node, Outbox, Pool, Task, Ticket};
 use headwater_types::ErrorCode;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -101,7 +102,7 @@ impl Shared {
         while !out.is_empty() {
             let (wakes, due) = (BTreeMap::new(), Vec::new());
             let mut round = Round { shared: self, worker, own: &mut own, wakes, due };
-            out.deliver(&mut round);
+            out.deliver_to(&mut round);
             for (worker, messages) in round.wakes {
                 if let Some(mailbox) = self.mailboxes.get(usize::from(worker)) {
                     mailbox.send(messages);
@@ -125,8 +126,8 @@ impl Shared {
     }
 
     /// Logs which topics could not be created automatically, and why.
-    fn tell_uncreated(&self, topics: &[String], outcome: Result<CommandReply, CommandError>) {
-        let Ok(CommandReply::TopicsCreated(results)) = outcome else { return };
+    fn tell_uncreated(&self, topics: &[String], outcome: OpenOutcome) {
+        let Ok(OpenReply::Plain(CommandReply::TopicsCreated(results))) = outcome else { return };
         for (topic, result) in topics.iter().zip(results) {
             // TOPIC_ALREADY_EXISTS is no failure, because several clients may request the same topic at once.
             let Err(error) = result else { continue };
@@ -175,11 +176,11 @@ impl Shell for Round<'_> {
         self.wakes.entry(ticket.worker.0).or_default().push(Message::Resume(ticket, wake));
     }
 
-    fn submit(&mut self, command: Command, asker: Option<Asker>) {
+    fn submit(&mut self, command: OpenCommand, asker: Option<Asker>) {
         let shared = Arc::clone(self.shared);
         // No request waits for an automatic topic creation, so keep the names to log its failures.
         let asked_about = match &command {
-            Command::CreateTopics(create) if asker.is_none() => {
+            OpenCommand::Plain(Command::CreateTopics(create)) if asker.is_none() => {
                 create.topics.iter().map(|topic| topic.name.clone()).collect()
             }
             _ => Vec::new(),
@@ -187,7 +188,7 @@ impl Shell for Round<'_> {
         let reply = move |outcome| match asker {
             Some(asker) => Arc::clone(&shared).applier.then(move || {
                 let mut out = Outbox::new();
-                shared.node.decided(asker, outcome, &mut out);
+                shared.node.handle_command_reply(asker, outcome, &mut out);
                 shared.deliver(&mut out);
             }),
             None => shared.tell_uncreated(&asked_about, outcome),
@@ -195,7 +196,7 @@ impl Shell for Round<'_> {
         if reload::is_concerned(self.shared, &command) {
             reload::submit(self.shared, command, reply);
         } else if let Some(controller) = self.shared.controller.get() {
-            controller.submit_to_leader(command, Box::new(reply));
+            controller.submit_open_to_leader(command, Box::new(reply));
         }
     }
 
@@ -218,11 +219,7 @@ impl Shell for Round<'_> {
         }
     }
 
-    fn ask(&mut self, ask: Box<Ask>) {
-        self.shared.peers.send(self.shared, Outgoing::Ask(ask));
-    }
-
-    fn ask_share(&mut self, ask: Box<ShareAsk>) {
-        self.shared.peers.send(self.shared, Outgoing::Share(ask));
+    fn send_to_peer(&mut self, request: Box<OutboundRequest>) {
+        self.shared.peers.send(self.shared, request);
     }
 }

@@ -11,8 +11,9 @@ use crate::receive::{ReceiveError, Received, Receiver};
 use crate::security::{Session, handshake};
 use crate::shared::{Complaint, Shared};
 use bytes::{Bytes, BytesMut};
+use headwater_node::internal::Wake;
 use headwater_node::{
-    ConnectionId, FrameError, Outbox, Reply, RequestContext, Ticket, Wake, Worker, WorkerId,
+    ConnectionId, FrameError, Outbox, Reply, RequestContext, Ticket, Worker, WorkerId,
 };
 use headwater_security::tls::ListenerTls;
 use std::cell::{Cell, RefCell};
@@ -283,7 +284,7 @@ impl WorkerShell {
         let waits = self.worker.borrow().connection_of(ticket);
         let begun = self.worker.borrow().has_quotas().then(Instant::now);
         let resumed = catch_unwind(AssertUnwindSafe(|| {
-            self.worker.borrow_mut().resume(
+            self.worker.borrow_mut().handle_wake(
                 &self.shared.node,
                 ticket,
                 wake,

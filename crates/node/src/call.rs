@@ -3,7 +3,7 @@
 use crate::context::RequestContext;
 use crate::login::Login;
 use crate::node::{Node, View};
-use crate::outbox::{Effect, Job, Outbox, Wake};
+use crate::outbox::{Job, Outbox, Wake};
 use crate::parked::{Parked, ParkedReply, ParkedTable, Progress, Resumed};
 use crate::partition::Partition;
 use crate::quotas::Throttle;
@@ -130,9 +130,8 @@ impl<'a> Call<'a> {
 
     /// Sends a command to the controller. This request is resumed with the reply.
     pub fn command(&mut self, command: Command) {
-        debug_assert!(!Extension::is_inside(&command), "`Call::extension` checks the level");
         let reply_to = self.ticket();
-        self.out.push(Effect::Command { reply_to, command });
+        self.out.submit(command, reply_to);
     }
 
     /// Like `command`, for a command that is newer than [`Command`].
@@ -142,20 +141,20 @@ impl<'a> Call<'a> {
         if let Some(ticket) = reply_to
             && let Err(error) = check_nodes_support(&self.view.image, extension.level())
         {
-            return self.out.push(Effect::Wake(ticket, Wake::Command(Err(error))));
+            return self.out.resume(ticket, Wake::Command(Box::new(Err(error))));
         }
-        self.out.push(Effect::Command { reply_to, command: extension.into() });
+        self.out.submit(extension, reply_to);
     }
 
     /// Sends a command to the controller without waiting for the reply.
     pub fn command_and_forget(&mut self, command: Command) {
-        self.out.push(Effect::Command { reply_to: None, command });
+        self.out.submit(command, None);
     }
 
     /// Runs a job on an I/O thread; this request is resumed with its outcome.
     pub fn job(&mut self, job: Job) {
         let reply_to = self.ticket();
-        self.out.push(Effect::Job { reply_to, job });
+        self.out.run_job(job, reply_to);
     }
 
     /// Attaches a file range to the response. Returns the part to insert into the records.
@@ -302,14 +301,14 @@ where
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<T> {
         match wake {
-            Wake::Reached | Wake::Group(_) | Wake::Transaction(_) => Progress::Waits,
             Wake::Deadline if has_lost_quorum(call.node) => {
                 let error = CommandError::new(ErrorCode::RequestTimedOut, NO_QUORUM);
-                Progress::Done((self.finish)(call, Wake::Command(Err(error))))
+                Progress::Done((self.finish)(call, Wake::Command(Box::new(Err(error)))))
             }
             Wake::Deadline | Wake::Command(_) | Wake::Job(_) => {
                 Progress::Done((self.finish)(call, wake))
             }
+            _ => Progress::Waits,
         }
     }
 }

@@ -5,7 +5,7 @@ use crate::facts::{DiscardReason, Fact, Replica};
 use crate::folder::Folder;
 use crate::housekeeping::HousekeepingError;
 use crate::node::{Node, View};
-use crate::outbox::{Effect, JobOutcome, Outbox, Pool};
+use crate::outbox::{JobOutcome, Outbox, Pool};
 use crate::partition::{Chore, Partition, TICKS_PER_IDLE_VISIT, Tick, Ticked};
 use headwater_log::{FolderError, LogIdentity};
 use headwater_metadata::command::{AssignReplicasToDirs, Command, ReplicaDirectory};
@@ -112,7 +112,7 @@ impl Node {
         let (broker, broker_epoch) = (self.me(), self.broker_epoch());
         let command =
             Command::AssignReplicasToDirs(AssignReplicasToDirs { broker, broker_epoch, replicas });
-        out.push(Effect::Command { reply_to: None, command });
+        out.submit(command, None);
     }
 
     fn discard(&self, mut partitions: Vec<Arc<Partition>>, now: Now, out: &mut Outbox) {
@@ -127,7 +127,7 @@ impl Node {
             partitions.iter().for_each(|partition| partition.discard(now, out));
             drop(under_way);
         });
-        out.push(Effect::Task { pool: Pool::Background, task });
+        out.run_task(Pool::Background, task);
     }
 
     /// Removes the logs of deleted topics that no partition owns. A crash during a deletion leaves such logs.
@@ -166,7 +166,7 @@ impl Node {
                     });
                     Box::new(())
                 });
-                out.push(Effect::Job { reply_to: None, job });
+                out.run_job(job, None);
             }
         }
     }

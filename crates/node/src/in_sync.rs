@@ -5,12 +5,13 @@
 //! the new ISR until it knows which is in force, and retries.
 
 use crate::node::{Node, View};
-use crate::outbox::{Effect, Outbox};
+use crate::outbox::Outbox;
 use crate::partition::Partition;
 use headwater_metadata::command::{
-    AlterPartition, AlteredPartition, CommandError, CommandReply, ItemResult, PartitionAlteration,
+    AlterPartition, AlteredPartition, CommandReply, ItemResult, PartitionAlteration,
 };
 use headwater_metadata::image::Image;
+use headwater_metadata::internal::{OpenOutcome, OpenReply};
 use headwater_metadata::limits::RECORDS_PER_COMMAND_MAX;
 use headwater_replication::{InSyncAnswer, InSyncLimits};
 use headwater_types::{ErrorCode, Now};
@@ -88,21 +89,21 @@ impl Node {
     pub(crate) fn end_review(&self, review: InSyncReview<'_>, now: Now, out: &mut Outbox) {
         if !review.command.partitions.is_empty() {
             self.in_sync.0.lock().asked_ms = Some(now.monotonic_ms);
-            out.push(Effect::AlterPartitions(review.command));
+            out.alter_partition(review.command);
         }
     }
 
-    /// Handles the controller's response to an [`Effect::AlterPartitions`], or its loss. This broker's metadata
+    /// Handles the controller's response to proposed ISR changes, or its loss. This broker's metadata
     /// includes the decision by now, unless it lags.
-    pub fn partitions_altered(
+    pub(crate) fn handle_alter_partition_reply(
         &self,
         asked: &AlterPartition,
-        outcome: Result<CommandReply, CommandError>,
+        outcome: OpenOutcome,
         out: &mut Outbox,
     ) {
         self.in_sync.0.lock().asked_ms = None;
         let results = match outcome {
-            Ok(CommandReply::PartitionsAltered(results)) => results,
+            Ok(OpenReply::Plain(CommandReply::PartitionsAltered(results))) => results,
             Ok(_) | Err(_) => Vec::new(),
         };
         let view = self.view();

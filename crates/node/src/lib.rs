@@ -17,7 +17,9 @@
 //!
 //! # Internals
 //!
-//! The crate has no async code. The outbox delivers each `Effect` to a `Shell`.
+//! The crate has no async code. The outbox (`outbox.rs`) delivers each effect to a shell (`shell.rs`), and
+//! `peers/mod.rs` has all requests to other brokers. Our shells take these types from `internal`, where they may grow.
+//! The types of the same names at the crate's root are closed, and `compat/mod.rs` converts them.
 //!
 //! ## Requests
 //!
@@ -114,13 +116,13 @@
 //! - Leaders and group coordinators reach the state of share groups through the persister (`share_state/mod.rs`).
 
 mod api;
-mod ask;
 pub mod authorizer;
 mod auto_create;
 mod call;
 mod chores;
 mod cleaning;
 mod commit_delay;
+mod compat;
 mod connection;
 mod context;
 mod coordinators;
@@ -144,6 +146,7 @@ mod outbox;
 mod parked;
 mod partition;
 mod peer_identity;
+mod peers;
 mod placement;
 mod preferred_leaders;
 mod producer_ids;
@@ -172,8 +175,8 @@ mod unsynced;
 mod waiting;
 mod worker;
 
-pub use ask::{Ask, PeerConnection, PeerRequest, PeerResponse};
 pub use cleaning::{CLEANERS_MAX, CleaningFigures, CompactError};
+pub use compat::{Ask, Effect, PeerConnection, PeerRequest, PeerResponse, Shell, Wake};
 pub use connection::{Connection, IN_FLIGHT_MAX, SlotNumber};
 pub use context::{ConnectionId, RequestContext};
 pub use coordinators::{
@@ -188,7 +191,7 @@ pub use housekeeping::{HousekeepingError, HousekeepingFailures};
 #[doc(hidden)]
 pub use login::SaslListener;
 pub use node::{Node, NodeStart, View};
-pub use outbox::{Effect, Job, JobOutcome, Outbox, Pool, Task, Wake};
+pub use outbox::{Job, JobOutcome, Outbox, Pool, Task};
 pub use partition::{
     Ends, FutureStatus, Isolation, Partition, PartitionCounters, PartitionError, PartitionRead,
     PartitionStatus, Promise, ReadRequest, ReplicationCounters,
@@ -200,7 +203,7 @@ pub use reply::{Reply, ReplyPart};
 #[doc(hidden)]
 pub use rights::{Audit, AuditEntry};
 pub use settings::NetworkSettings;
-pub use shell::{Asker, Due, Shell};
+pub use shell::{Asker, Due};
 pub use transactions::{Timed, TransactionFigures};
 pub use worker::{FrameError, Worker};
 
@@ -211,13 +214,16 @@ pub mod internal {
     pub use crate::mirror_board::{
         MirrorBoard, MirrorNote, MirrorProbe, MirrorProbed, MirrorProgress,
     };
+    pub use crate::outbox::Wake;
     pub use crate::partition::{MirrorError, MirrorFetched, MirrorPosition, TierLead, TierStatus};
+    pub use crate::peers::{
+        ConnectionKey, OutboundRequest, PeerConnection, PeerRequest, PeerResponse, RequestId,
+    };
     pub use crate::remote_tier::{RemoteLookup, RemoteRead, RemoteTier};
     pub use crate::schemas::{
         KnownSchemas, Lookup, Question, Rejection, RejectionReason, Rejections, SchemaId, Subjects,
     };
     pub use crate::share::{ShareFigures, ShareNotice};
-    pub use crate::share_state::{
-        ShareAsk, ShareLag, ShareRequest, ShareResponse, ShareStateFigures,
-    };
+    pub use crate::share_state::{ShareLag, ShareStateFigures};
+    pub use crate::shell::Shell;
 }

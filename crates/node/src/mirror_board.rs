@@ -3,7 +3,7 @@
 //! The node reads no other cluster itself. Nothing here is stored, because the tasks report it again after a restart.
 
 use crate::internal::MirrorPosition;
-use crate::outbox::{Effect, Outbox, Wake};
+use crate::outbox::{Outbox, Wake};
 use headwater_metadata::command::CommandError;
 use headwater_metadata::extension::MirrorSettings;
 use headwater_types::{EndOffset, Ticket, TopicPartition};
@@ -127,7 +127,7 @@ impl MirrorBoard {
         outcome: Result<MirrorProbed, CommandError>,
         out: &mut Outbox,
     ) {
-        out.push(Effect::Wake(ticket, Wake::Job(Box::new(outcome))));
+        out.resume(ticket, Wake::MirrorProbed(Box::new(outcome)));
     }
 
     /// Notes the progress of a partition that this broker leads, by its local id.

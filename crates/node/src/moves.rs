@@ -12,7 +12,7 @@ mod copy;
 
 use crate::facts::{Fact, Facts};
 use crate::folder::Folder;
-use crate::outbox::{Effect, Outbox, Pool};
+use crate::outbox::{Outbox, Pool};
 use crate::partition::{Finish, Partition, PartitionError, Source};
 pub(crate) use copy::{Copy, Piece};
 use headwater_log::{AppendError, ChangeError, DiskError, FolderError, LeadError, OpenError};
@@ -130,7 +130,7 @@ impl Move {
         }
         let this = Arc::clone(self);
         let task = Box::new(move |out: &mut Outbox| this.step(&moves, out));
-        out.push(Effect::Task { pool: Pool::Background, task });
+        out.run_task(Pool::Background, task);
     }
 
     fn step(self: &Arc<Self>, moves: &Arc<Moves>, out: &mut Outbox) {

@@ -3,13 +3,16 @@
 //! Storage is the exception: reads and appends are immediate calls of the injected `Disk`, and its
 //! submitted operations come back as completions of their own.
 
-use crate::ask::Ask;
-use crate::share_state::ShareAsk;
+use crate::mirror_board::MirrorProbed;
+use crate::peers::OutboundRequest;
 use crate::shell::Due;
-use headwater_metadata::command::{AlterPartition, Command, CommandError, CommandReply};
-use headwater_types::{BrokerId, Ticket};
+use headwater_metadata::command::{AlterPartition, CommandError};
+use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_protocol::messages::tier::TierResponse;
+use headwater_share::internal::StateResult;
+use headwater_types::Ticket;
 
-/// Why a parked request is resumed.
+/// Why a parked request is resumed. Payloads are boxed, because each waiting produce and fetch moves this value.
 #[derive(Debug)]
 pub enum Wake {
     /// A partition has reached the awaited offset, or may have.
@@ -17,13 +20,19 @@ pub enum Wake {
     /// Its deadline has passed.
     Deadline,
     /// The controller has answered its command.
-    Command(Result<CommandReply, CommandError>),
+    Command(Box<OpenOutcome>),
     /// A job that it had handed to the I/O threads is done.
     Job(JobOutcome),
     /// The groups of a partition of the offsets topic have answered.
-    Group(Box<(i32, headwater_group::Response)>),
+    Group(Box<(i32, headwater_group::internal::Response)>),
     /// The coordinator of a transactional id has answered.
     Transaction(Box<headwater_transaction::Response>),
+    /// A share coordinator has answered.
+    ShareState(Box<StateResult>),
+    /// The shell has probed a mirror's source.
+    MirrorProbed(Box<Result<MirrorProbed, CommandError>>),
+    /// The shell has answered a request of the Tier API.
+    Tier(Box<TierResponse>),
 }
 
 /// Work that may block for long and so runs on the shell's I/O threads.
@@ -47,110 +56,23 @@ pub enum Pool {
     Clean,
 }
 
-/// One thing to be done by the shell.
-pub enum Effect {
-    /// Resume a request, perhaps of another worker.
+/// One thing for the shell to do. Each variant has a method of [`Outbox`] that queues it.
+pub(crate) enum Effect {
     Wake(Ticket, Wake),
-    /// Send a command to the controller, and resume `reply_to`, if set, with the reply.
-    Command {
-        /// The waiting request.
-        reply_to: Option<Ticket>,
-        /// The command for the controller.
-        command: Command,
-    },
-    /// Run a job on an I/O thread, and resume `reply_to`, if set, with its outcome.
-    Job {
-        /// The waiting request.
-        reply_to: Option<Ticket>,
-        /// The job to run.
-        job: Job,
-    },
-    /// Run a task on an I/O thread.
-    Task {
-        /// The thread pool to use.
-        pool: Pool,
-        /// The task to run.
-        task: Task,
-    },
-    /// Call [`Node::attend`](crate::Node::attend): the groups in a partition have work that is due.
-    Attend {
-        /// Which partition of the offsets topic.
-        partition: i32,
-        /// The time on the monotonic clock. `None` or a past time means at once. An earlier call does not replace this
-        /// one.
-        at_ms: Option<u64>,
-    },
-    /// Send a leader's proposed ISR changes to the active controller, and call
-    /// [`Node::partitions_altered`](crate::Node::partitions_altered) with the response.
-    AlterPartitions(AlterPartition),
-    /// Send a request to another broker, and call [`Node::answered`](crate::Node::answered) with its answer.
-    Ask(Box<Ask>),
-    /// Call [`Node::replicate`](crate::Node::replicate): there may be something to fetch from a leader.
-    Replicate {
-        /// The leader.
-        leader: BrokerId,
-        /// The time on the monotonic clock. `None` or a past time means at once.
-        at_ms: Option<u64>,
-    },
-    /// Call [`Node::run_due`](crate::Node::run_due).
-    Schedule {
-        /// The work.
-        due: Due,
-        /// The time on the monotonic clock. `None` or a past time means at once.
-        at_ms: Option<u64>,
-    },
+    Command { command: Box<OpenCommand>, reply_to: Option<Ticket> },
+    AlterPartition(AlterPartition),
+    Job { job: Job, reply_to: Option<Ticket> },
+    Task { pool: Pool, task: Task },
+    Schedule { due: Due, at_ms: Option<u64> },
+    Request(Box<OutboundRequest>),
 }
 
-impl Effect {
-    /// Schedules work. Shells of the first release expect the work of groups as [`Effect::Attend`].
-    pub(crate) fn schedule(due: Due, at_ms: Option<u64>) -> Self {
-        match due {
-            Due::Groups(partition) => Self::Attend { partition, at_ms },
-            due => Self::Schedule { due, at_ms },
-        }
-    }
-}
-
-impl std::fmt::Debug for Effect {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Effect::Wake(ticket, wake) => f.debug_tuple("Wake").field(ticket).field(wake).finish(),
-            Effect::Command { reply_to, command } => f
-                .debug_struct("Command")
-                .field("reply_to", reply_to)
-                .field("command", command)
-                .finish(),
-            Effect::Job { reply_to, .. } => {
-                f.debug_struct("Job").field("reply_to", reply_to).finish_non_exhaustive()
-            }
-            Effect::Task { pool, .. } => {
-                f.debug_struct("Task").field("pool", pool).finish_non_exhaustive()
-            }
-            Effect::Attend { partition, at_ms } => f
-                .debug_struct("Attend")
-                .field("partition", partition)
-                .field("at_ms", at_ms)
-                .finish(),
-            Effect::AlterPartitions(command) => {
-                f.debug_tuple("AlterPartitions").field(command).finish()
-            }
-            Effect::Schedule { due, at_ms } => {
-                f.debug_struct("Schedule").field("due", due).field("at_ms", at_ms).finish()
-            }
-            Effect::Ask(ask) => f.debug_tuple("Ask").field(ask).finish(),
-            Effect::Replicate { leader, at_ms } => {
-                f.debug_struct("Replicate").field("leader", leader).field("at_ms", at_ms).finish()
-            }
-        }
-    }
-}
-
-/// Collects effects; the shell drains it after every step.
-#[derive(Debug, Default)]
+/// Collects effects. The shell takes them after every step.
+#[derive(Default)]
 pub struct Outbox {
     effects: Vec<Effect>,
-    /// [`Effect`] cannot gain a variant, so only [`Outbox::deliver`] hands these over.
-    share_asks: Vec<ShareAsk>,
+    /// Backs the iterator that [`Outbox::drain`] returns, and is empty otherwise.
+    pub(crate) drain_buffer: Vec<crate::compat::Effect>,
 }
 
 impl Outbox {
@@ -159,31 +81,68 @@ impl Outbox {
         Self::default()
     }
 
-    /// Adds an effect.
-    pub fn push(&mut self, effect: Effect) {
-        self.effects.push(effect);
+    /// Whether the outbox has no effects.
+    pub fn is_empty(&self) -> bool {
+        self.effects.is_empty()
     }
 
     /// Wakes a parked request, because a partition has reached the awaited offset.
     pub fn wake(&mut self, ticket: Ticket) {
-        self.effects.push(Effect::Wake(ticket, Wake::Reached));
+        self.resume(ticket, Wake::Reached);
     }
 
-    /// Whether the outbox has no effects.
-    pub fn is_empty(&self) -> bool {
-        self.effects.is_empty() && self.share_asks.is_empty()
+    /// Resumes a parked request, perhaps of another worker.
+    #[doc(hidden)]
+    #[inline]
+    pub fn resume(&mut self, ticket: Ticket, wake: Wake) {
+        self.effects.push(Effect::Wake(ticket, wake));
     }
 
-    pub(crate) fn ask_share(&mut self, ask: ShareAsk) {
-        self.share_asks.push(ask);
+    /// Sends a command to the controller, and resumes `reply_to` with the reply.
+    pub(crate) fn submit(&mut self, command: impl Into<OpenCommand>, reply_to: Option<Ticket>) {
+        self.effects.push(Effect::Command { command: Box::new(command.into()), reply_to });
     }
 
-    pub(crate) fn take_share_asks(&mut self) -> Vec<ShareAsk> {
-        std::mem::take(&mut self.share_asks)
+    /// Proposes ISR changes to the controller. The partitions' leaders get the reply.
+    pub(crate) fn alter_partition(&mut self, proposal: AlterPartition) {
+        self.effects.push(Effect::AlterPartition(proposal));
+    }
+
+    /// Runs a job on an I/O thread, and resumes `reply_to` with its outcome.
+    pub(crate) fn run_job(&mut self, job: Job, reply_to: Option<Ticket>) {
+        self.effects.push(Effect::Job { job, reply_to });
+    }
+
+    /// Runs a task on a thread of the pool.
+    pub(crate) fn run_task(&mut self, pool: Pool, task: Task) {
+        self.effects.push(Effect::Task { pool, task });
+    }
+
+    /// Schedules work for a time on the monotonic clock. `None` or a past time means at once.
+    pub(crate) fn schedule(&mut self, due: Due, at_ms: Option<u64>) {
+        self.effects.push(Effect::Schedule { due, at_ms });
+    }
+
+    /// Sends a request to another broker.
+    pub(crate) fn send(&mut self, request: OutboundRequest) {
+        self.effects.push(Effect::Request(Box::new(request)));
+    }
+
+    /// Queues the effects of another outbox after this one's.
+    #[doc(hidden)]
+    pub fn append(&mut self, mut other: Self) {
+        self.effects.append(&mut other.effects);
     }
 
     /// Takes the effects, oldest first. The buffer is kept for the next step.
-    pub fn drain(&mut self) -> std::vec::Drain<'_, Effect> {
+    #[inline]
+    pub(crate) fn take_effects(&mut self) -> std::vec::Drain<'_, Effect> {
         self.effects.drain(..)
+    }
+}
+
+impl std::fmt::Debug for Outbox {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Outbox").field("effects", &self.effects.len()).finish_non_exhaustive()
     }
 }

@@ -2,7 +2,7 @@
 //! Other brokers took it over while this one was stopped.
 
 use crate::node::{Node, View};
-use crate::outbox::{Effect, Outbox};
+use crate::outbox::Outbox;
 use headwater_metadata::command::{Command, ElectLeaders, ElectionType};
 use headwater_types::Now;
 use parking_lot::Mutex;
@@ -47,7 +47,7 @@ impl Node {
         if !partitions.is_empty() {
             let election = ElectionType::Preferred;
             let command = ElectLeaders { election, partitions: Some(partitions) };
-            out.push(Effect::Command { reply_to: None, command: Command::ElectLeaders(command) });
+            out.submit(Command::ElectLeaders(command), None);
         }
     }
 }

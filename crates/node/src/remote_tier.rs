@@ -74,7 +74,7 @@ pub trait RemoteTier: Send + Sync {
         None
     }
 
-    /// An authorised request, copied out of its frame. The ticket gets its `TierResponse` as the outcome of a job.
+    /// An authorised request, copied out of its frame. The shell resumes the ticket with `Wake::Tier`.
     fn request(&self, request: TierRequest, ticket: Ticket);
 }
 

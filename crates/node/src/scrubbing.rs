@@ -4,7 +4,7 @@
 //! log that is not open yet is skipped until the next round; retention opens those that have files.
 
 use crate::node::View;
-use crate::outbox::{Effect, Outbox, Pool};
+use crate::outbox::{Outbox, Pool};
 use crate::partition::Partition;
 use headwater_log::ScrubCursor;
 use headwater_types::{Now, TopicPartition};
@@ -55,7 +55,7 @@ impl Scrubber {
         place.running = true;
         let (scrubber, view) = (Arc::clone(self), Arc::clone(view));
         let task = Box::new(move |_: &mut Outbox| scrubber.run(&view));
-        out.push(Effect::Task { pool: Pool::Background, task });
+        out.run_task(Pool::Background, task);
     }
 
     fn run(&self, view: &View) {

@@ -3,11 +3,11 @@
 //! The broker, the simulation and the tests each implement [`Shell`]. A shell offers timers, threads and connections. It
 //! need not know which part of the node uses them, so a new timer or command changes no shell.
 
-use crate::ask::Ask;
 use crate::node::Node;
 use crate::outbox::{Effect, JobOutcome, Outbox, Pool, Task, Wake};
-use crate::share_state::ShareAsk;
-use headwater_metadata::command::{AlterPartition, Command, CommandError, CommandReply};
+use crate::peers::{OutboundRequest, RequestId};
+use headwater_metadata::command::{AlterPartition, Command};
+use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_types::{BrokerId, Now, Ticket};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
@@ -17,8 +17,8 @@ pub trait Shell {
     fn wake(&mut self, ticket: Ticket, wake: Wake);
 
     /// Sends a command to the active controller. Once the node's metadata includes the decision, the shell passes the
-    /// reply to [`Node::decided`].
-    fn submit(&mut self, command: Command, asker: Option<Asker>);
+    /// reply to [`Node::handle_command_reply`].
+    fn submit(&mut self, command: OpenCommand, asker: Option<Asker>);
 
     /// Runs a task on an I/O thread and delivers its outbox, also after a panic. Without a pool it is a short job.
     fn run(&mut self, pool: Option<Pool>, task: Task);
@@ -27,14 +27,8 @@ pub trait Shell {
     /// does not replace this one.
     fn schedule(&mut self, due: Due, at_ms: Option<u64>);
 
-    /// Sends a request to another broker, and passes the response to [`Node::answered`].
-    fn ask(&mut self, ask: Box<Ask>);
-
-    /// Like `ask`, for share groups. The shell always calls [`Node::share_answered`], also after a timeout.
-    #[doc(hidden)]
-    fn ask_share(&mut self, ask: Box<ShareAsk>) {
-        drop(ask);
-    }
+    /// Sends a request to another broker, and passes the response or the failure to [`Node::handle_peer_response`].
+    fn send_to_peer(&mut self, request: Box<OutboundRequest>);
 }
 
 /// Work of the node that no request starts.
@@ -61,6 +55,9 @@ pub enum Due {
     /// Requests to share coordinators or other brokers can make progress.
     #[doc(hidden)]
     SharePersister,
+    /// The shell cannot send this request to another broker, so the node fails it.
+    #[doc(hidden)]
+    FailRequest(RequestId),
 }
 
 /// The part of the node that waits for the controller's answer.
@@ -75,33 +72,25 @@ pub enum Asker {
 
 impl Outbox {
     /// Hands all effects to the shell, oldest first.
-    pub fn deliver(&mut self, shell: &mut impl Shell) {
-        for effect in self.drain() {
+    #[doc(hidden)]
+    pub fn deliver_to(&mut self, shell: &mut impl Shell) {
+        for effect in self.take_effects() {
             match effect {
                 Effect::Wake(ticket, wake) => shell.wake(ticket, wake),
-                Effect::Command { reply_to, command } => {
-                    shell.submit(command, reply_to.map(Asker::Request))
+                Effect::Command { command, reply_to } => {
+                    shell.submit(*command, reply_to.map(Asker::Request));
                 }
-                Effect::AlterPartitions(asked) => {
-                    shell
-                        .submit(Command::AlterPartition(asked.clone()), Some(Asker::InSync(asked)));
+                Effect::AlterPartition(proposal) => {
+                    let command = Command::AlterPartition(proposal.clone());
+                    shell.submit(command.into(), Some(Asker::InSync(proposal)));
                 }
-                Effect::Job { reply_to, job } => {
-                    shell.run(None, Box::new(move |out| run_job(job, reply_to, out)))
+                Effect::Job { job, reply_to } => {
+                    shell.run(None, Box::new(move |out| run_job(job, reply_to, out)));
                 }
                 Effect::Task { pool, task } => shell.run(Some(pool), task),
-                Effect::Attend { partition, at_ms } => {
-                    shell.schedule(Due::Groups(partition), at_ms)
-                }
-                Effect::Replicate { leader, at_ms } => {
-                    shell.schedule(Due::Replication(leader), at_ms)
-                }
                 Effect::Schedule { due, at_ms } => shell.schedule(due, at_ms),
-                Effect::Ask(ask) => shell.ask(ask),
+                Effect::Request(request) => shell.send_to_peer(request),
             }
-        }
-        for ask in self.take_share_asks() {
-            shell.ask_share(Box::new(ask));
         }
     }
 }
@@ -112,7 +101,7 @@ struct Panicked;
 fn run_job(job: impl FnOnce() -> JobOutcome, reply_to: Option<Ticket>, out: &mut Outbox) {
     let mut reply = |outcome| {
         if let Some(ticket) = reply_to {
-            out.push(Effect::Wake(ticket, Wake::Job(outcome)));
+            out.resume(ticket, Wake::Job(outcome));
         }
     };
     match catch_unwind(AssertUnwindSafe(job)) {
@@ -138,6 +127,10 @@ impl Node {
                 self.markers.attend(self, now, out);
                 self.end_round(out);
             }
+            Due::FailRequest(id) => {
+                let error = "the shell cannot send this kind of request".to_owned();
+                self.handle_peer_response(id, Err(error), now, out);
+            }
             Due::SchemaLookups => {}
             Due::Shares => {
                 self.shares.attend(self, now, out);
@@ -156,15 +149,11 @@ impl Node {
     }
 
     /// The controller has answered a command, or the answer was lost.
-    pub fn decided(
-        &self,
-        asker: Asker,
-        outcome: Result<CommandReply, CommandError>,
-        out: &mut Outbox,
-    ) {
+    #[doc(hidden)]
+    pub fn handle_command_reply(&self, asker: Asker, outcome: OpenOutcome, out: &mut Outbox) {
         match asker {
-            Asker::Request(ticket) => out.push(Effect::Wake(ticket, Wake::Command(outcome))),
-            Asker::InSync(asked) => self.partitions_altered(&asked, outcome, out),
+            Asker::Request(ticket) => out.resume(ticket, Wake::Command(Box::new(outcome))),
+            Asker::InSync(asked) => self.handle_alter_partition_reply(&asked, outcome, out),
         }
     }
 }
@@ -180,7 +169,7 @@ mod tests {
         let run = || run_job(|| panic!("on purpose"), Some(ticket), &mut out);
         assert!(catch_unwind(AssertUnwindSafe(run)).is_err());
         assert!(
-            matches!(out.drain().as_slice(), [Effect::Wake(_, Wake::Job(outcome))] if outcome.is::<Panicked>())
+            matches!(out.take_effects().as_slice(), [Effect::Wake(_, Wake::Job(outcome))] if outcome.is::<Panicked>())
         );
     }
 }

@@ -1,7 +1,7 @@
 //! Asks the controller to remove expired delegation tokens. Logins reject them even before that.
 
 use crate::node::View;
-use crate::outbox::{Effect, Outbox};
+use crate::outbox::Outbox;
 use headwater_metadata::config::{Layers, ServerConfig};
 use headwater_metadata::extension::Extension;
 use headwater_types::Now;
@@ -22,10 +22,7 @@ impl TokenExpiry {
         let interval_ms = Layers::at_start(server).int("delegation.token.expiry.check.interval.ms");
         self.due_ms.store(now.deadline_after(interval_ms.unwrap_or(0)), Ordering::Relaxed);
         if view.image.delegation_tokens().any(|token| token.expiry_ms < now.wall_ms) {
-            out.push(Effect::Command {
-                reply_to: None,
-                command: Extension::RemoveExpiredTokens.into(),
-            });
+            out.submit(Extension::RemoveExpiredTokens, None);
         }
     }
 }

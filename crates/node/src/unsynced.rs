@@ -10,7 +10,7 @@
 //! The only replica of a partition needs no entry, because it is elected in any case.
 
 use crate::folder::Folder;
-use crate::outbox::{Effect, Outbox, Pool};
+use crate::outbox::{Outbox, Pool};
 use headwater_types::TopicId;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
@@ -68,7 +68,7 @@ impl UnsyncedTopics {
                 false => lists.lock().phase = Phase::Unequal,
             }
         });
-        out.push(Effect::Task { pool: Pool::Background, task });
+        out.run_task(Pool::Background, task);
     }
 }
 

@@ -1,6 +1,7 @@
 //! One worker's part of the node: its connections and their parked requests.
 //!
-//! A worker belongs to one thread. Other threads wake its requests through the shell, which calls [`Worker::resume`].
+//! A worker belongs to one thread. Other threads wake its requests through the shell, which calls
+//! [`Worker::handle_wake`].
 
 use crate::api;
 use crate::call::{Call, Step};
@@ -8,7 +9,7 @@ use crate::connection::Connection;
 use crate::context::{ConnectionId, RequestContext, kept};
 use crate::login::Login;
 use crate::node::Node;
-use crate::outbox::{Effect, Outbox, Wake};
+use crate::outbox::{Outbox, Wake};
 use crate::parked::{ParkedTable, Resumed};
 use crate::quotas::Throttle;
 use crate::reply::Reply;
@@ -205,7 +206,8 @@ impl Worker {
 
     /// Resumes a parked request. Returns its connection if that may now have a response to send, or accept another
     /// request.
-    pub fn resume(
+    #[doc(hidden)]
+    pub fn handle_wake(
         &mut self,
         node: &Node,
         ticket: Ticket,
@@ -322,7 +324,7 @@ impl Worker {
             }
         }
         if node.shares.disconnected((self.id.0, id.0)) {
-            out.push(Effect::schedule(Due::Shares, None));
+            out.schedule(Due::Shares, None);
         }
     }
 

@@ -35,6 +35,7 @@ pub mod claims;
 pub mod client;
 #[cfg(feature = "cluster")]
 mod cluster;
+mod compat;
 pub mod faults;
 pub mod invariants;
 pub mod machine;

@@ -12,9 +12,10 @@ mod sync;
 pub(crate) use metrics::render as render_metrics;
 
 use crate::shared::Shared;
-use headwater_metadata::command::{Command, CommandError, CommandReply};
+use headwater_metadata::command::CommandError;
 use headwater_metadata::extension::{Extension, Mirror, MirrorChange, Reply};
 use headwater_metadata::image::Image;
+use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_node::Outbox;
 use headwater_types::{BrokerId, ErrorCode, LeaderEpoch, TopicPartition};
 use parking_lot::Mutex;
@@ -204,15 +205,15 @@ fn leads_copy(image: &Image, me: BrokerId, key: TopicPartition) -> bool {
 
 /// Submits a command to the active controller, and returns once this node's view has the result. All nodes can read the
 /// command, because a mirror exists only at a feature level that supports every command its tasks send.
-async fn submit(shared: &Arc<Shared>, command: Command) -> Result<CommandReply, CommandError> {
+async fn submit(shared: &Arc<Shared>, command: OpenCommand) -> OpenOutcome {
     let silence = || CommandError::new(ErrorCode::RequestTimedOut, "The controller is silent.");
     let controller = shared.controller.get().ok_or_else(silence)?;
     let (told, answer) = oneshot::channel();
     let own = Arc::clone(shared);
-    let reply = move |outcome: Result<CommandReply, CommandError>| {
+    let reply = move |outcome: OpenOutcome| {
         own.applier.then(move || drop(told.send(outcome)));
     };
-    controller.submit_to_leader(command, Box::new(reply));
+    controller.submit_open_to_leader(command, Box::new(reply));
     match tokio::time::timeout(SUBMIT_TIMEOUT, answer).await {
         Ok(Ok(outcome)) => outcome,
         Ok(Err(_)) | Err(_) => Err(silence()),
@@ -225,7 +226,7 @@ async fn change(
     mirror: &str,
     change: MirrorChange,
 ) -> Result<Vec<Result<(), CommandError>>, CommandError> {
-    let command = Command::from(Extension::Mirror { name: mirror.to_owned(), change });
+    let command = OpenCommand::Extension(Extension::Mirror { name: mirror.to_owned(), change });
     Reply::items(submit(shared, command).await?).ok_or_else(|| {
         CommandError::new(ErrorCode::UnknownServerError, "The controller's reply has no items.")
     })

@@ -2,9 +2,10 @@
 //! runs on a worker.
 
 use crate::shared::Shared;
-use headwater_metadata::command::{Command, CommandError, CommandReply, ConfigChange, ConfigOp};
+use headwater_metadata::command::{Command, CommandError, ConfigChange, ConfigOp};
 use headwater_metadata::config::{Layers, Overrides};
 use headwater_metadata::image::ConfigResource;
+use headwater_metadata::internal::{OpenCommand, OpenOutcome};
 use headwater_types::ErrorCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,7 +30,7 @@ pub(crate) fn refresh(shared: &Shared) {
 }
 
 /// Whether a command must go through [`submit`].
-pub(crate) fn is_concerned(shared: &Shared, command: &Command) -> bool {
+pub(crate) fn is_concerned(shared: &Shared, command: &OpenCommand) -> bool {
     !shared.certificates.listeners.is_empty() && own_changes(shared, command).is_some()
 }
 
@@ -37,8 +38,8 @@ pub(crate) fn is_concerned(shared: &Shared, command: &Command) -> bool {
 /// replies.
 pub(crate) fn submit(
     shared: &Arc<Shared>,
-    command: Command,
-    reply: impl FnOnce(Result<CommandReply, CommandError>) + Send + 'static,
+    command: OpenCommand,
+    reply: impl FnOnce(OpenOutcome) + Send + 'static,
 ) {
     aside(shared, move |shared| {
         if let Err(reason) = check(&shared, &command) {
@@ -53,7 +54,7 @@ pub(crate) fn submit(
             };
             Arc::clone(&shared).applier.then(move || aside(&shared, finish));
         };
-        controller.submit_to_leader(command, Box::new(decided));
+        controller.submit_open_to_leader(command, Box::new(decided));
     });
 }
 
@@ -62,10 +63,10 @@ fn aside(shared: &Arc<Shared>, work: impl FnOnce(Arc<Shared>) + Send + 'static) 
     shared.jobs.run_task(Box::new(move |_| work(for_work)), |_| ());
 }
 
-fn check(shared: &Shared, command: &Command) -> Result<(), String> {
+fn check(shared: &Shared, command: &OpenCommand) -> Result<(), String> {
     let changes = own_changes(shared, command).unwrap_or_default();
     let mut proposed = match command {
-        Command::AlterConfigs(_) => Overrides::new(),
+        OpenCommand::Plain(Command::AlterConfigs(_)) => Overrides::new(),
         _ => own_overrides(shared),
     };
     for ConfigChange { name, op, value } in changes {
@@ -88,7 +89,8 @@ fn check(shared: &Shared, command: &Command) -> Result<(), String> {
     })
 }
 
-fn own_changes<'a>(shared: &Shared, command: &'a Command) -> Option<&'a [ConfigChange]> {
+fn own_changes<'a>(shared: &Shared, command: &'a OpenCommand) -> Option<&'a [ConfigChange]> {
+    let OpenCommand::Plain(command) = command else { return None };
     let resources = match command {
         Command::AlterConfigs(command) => &command.resources,
         Command::IncrementalAlterConfigs(command) => &command.resources,

@@ -26,13 +26,14 @@ use crate::clock::Clock;
 use crate::shared::Shared;
 use crate::throttle::Throttle;
 use bytes::Bytes;
-use headwater_metadata::command::{Command, CommandError, CommandReply};
+use headwater_metadata::command::CommandError;
 use headwater_metadata::config::BrokerConfig;
 use headwater_metadata::decide::check_nodes_support;
 use headwater_metadata::extension::{Extension, Reply, TierChange};
 use headwater_metadata::image::Image;
-use headwater_node::internal::{RemoteLookup, RemoteRead, RemoteTier};
-use headwater_node::{Effect, Outbox, Ticket, Wake};
+use headwater_metadata::internal::OpenOutcome;
+use headwater_node::internal::{RemoteLookup, RemoteRead, RemoteTier, Wake};
+use headwater_node::{Outbox, Ticket};
 use headwater_protocol::extension::tier::action;
 use headwater_protocol::messages::tier::{TierRequest, TierResponse};
 use headwater_tier::internal::{Error, ErrorKind, Manifest, Place};
@@ -55,8 +56,6 @@ const SUBMIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The limits for running and queued Tier requests. Status requests are counted separately.
 const REQUESTS_RUNNING_MAX: usize = 4;
 const REQUESTS_WAITING_MAX: usize = 256;
-
-type Outcome = Result<CommandReply, CommandError>;
 
 /// One broker's tiered storage.
 pub(crate) struct Tier {
@@ -219,7 +218,7 @@ impl Tier {
 
     fn reply(&self, ticket: Ticket, response: TierResponse) {
         let mut out = Outbox::new();
-        out.push(Effect::Wake(ticket, Wake::Job(Box::new(response))));
+        out.resume(ticket, Wake::Tier(Box::new(response)));
         self.with_node(|shared| shared.deliver(&mut out));
     }
 
@@ -346,24 +345,24 @@ fn backoff_ms(settings: &BrokerConfig, failures: u32) -> u64 {
 }
 
 /// Submits a change to the controller. The outcome arrives once this node's view has the result.
-fn submit(shared: &Arc<Shared>, change: TierChange) -> Receiver<Outcome> {
+fn submit(shared: &Arc<Shared>, change: TierChange) -> Receiver<OpenOutcome> {
     let (told, answer) = channel();
     let extension = Extension::Tier(change);
     if let Err(error) = check_nodes_support(&shared.node.view().image, extension.level()) {
         drop(told.send(Err(error)));
     } else if let Some(controller) = shared.controller.get() {
         let weak = Arc::downgrade(shared);
-        let reply = move |outcome: Outcome| {
+        let reply = move |outcome: OpenOutcome| {
             if let Some(shared) = weak.upgrade() {
                 shared.applier.then(move || drop(told.send(outcome)));
             }
         };
-        controller.submit_to_leader(Command::from(extension), Box::new(reply));
+        controller.submit_open_to_leader(extension.into(), Box::new(reply));
     }
     answer
 }
 
-fn wait_for_controller(answer: &Receiver<Outcome>) -> Result<(), CommandError> {
+fn wait_for_controller(answer: &Receiver<OpenOutcome>) -> Result<(), CommandError> {
     let silence = |_| CommandError::new(ErrorCode::RequestTimedOut, "The controller is silent.");
     let reply = answer.recv_timeout(SUBMIT_TIMEOUT).map_err(silence)??;
     Reply::items(reply).and_then(|items| items.into_iter().next()).unwrap_or_else(|| {

@@ -113,9 +113,8 @@ async fn nodes_with_certificates_replicate_and_the_controllers_reject_all_others
         operation: Operation::ClusterAction.code(),
         permission: Permission::Allow.code(),
     });
-    let (shared, grant) =
-        (cluster.broker(1).shared(), Extension::CreateAcls(vec![right.unwrap()]).into());
-    insist(&shared, shared.controller.get().unwrap(), &grant).await.unwrap();
+    let (shared, grant) = (cluster.broker(1).shared(), Extension::CreateAcls(vec![right.unwrap()]));
+    insist(&shared, shared.controller.get().unwrap(), grant).await.unwrap();
     assert_eq!(rejection(cluster.broker(3), &tool), None);
 }
 

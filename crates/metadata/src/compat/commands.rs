@@ -55,13 +55,6 @@ impl From<Extension> for Command {
     }
 }
 
-impl Extension {
-    /// Whether a command carries an extension.
-    pub fn is_inside(command: &Command) -> bool {
-        command.extension_bytes().is_some()
-    }
-}
-
 impl Command {
     /// The command as bytes.
     pub fn encode(&self) -> Vec<u8> {

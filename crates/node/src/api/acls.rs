@@ -2,12 +2,14 @@
 //! MirrorMaker 2 and other tools poll these APIs.
 
 use super::support::{
-    ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, outcome, refusal_of_size, told,
+    ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, extension_outcome,
+    refusal_of_size, told,
 };
 use crate::authorizer::Operation;
 use crate::call::{Answer, AwaitCommand, Call};
-use headwater_metadata::command::{CommandError, CommandReply, ItemResult};
+use headwater_metadata::command::{CommandError, ItemResult};
 use headwater_metadata::extension::{Extension, Reply};
+use headwater_metadata::internal::OpenReply;
 use headwater_protocol::Refuse;
 use headwater_protocol::messages::create_acls::{
     AclCreationResult, CreateAclsRequest, CreateAclsResponse,
@@ -152,7 +154,7 @@ fn submit<I, O: 'static, T: 'static>(
     call: &mut Call<'_>,
     items: impl Iterator<Item = Result<I, InvalidAcl>>,
     command: fn(Vec<I>) -> Extension,
-    pick: fn(CommandReply) -> Option<Vec<O>>,
+    pick: fn(OpenReply) -> Option<Vec<O>>,
     respond: fn(Vec<ItemResult<O>>) -> T,
 ) -> Answer<T> {
     let mut valid = Vec::new();
@@ -174,7 +176,9 @@ fn submit<I, O: 'static, T: 'static>(
         return Answer::Now(finish(Ok(Vec::new())));
     }
     call.extension(command(valid));
-    AwaitCommand::park(controller_deadline(call), move |_, wake| finish(outcome(wake, pick)))
+    AwaitCommand::park(controller_deadline(call), move |_, wake| {
+        finish(extension_outcome(wake, pick))
+    })
 }
 
 fn refusal_of_change(call: &Call<'_>, items: usize) -> Option<Refusal> {

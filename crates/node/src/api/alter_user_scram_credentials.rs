@@ -1,7 +1,7 @@
 //! AlterUserScramCredentials (KIP-554). The broker derives the keys, so the salted password goes no further.
 
 use super::support::{
-    ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, outcome, refusal_of,
+    ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, extension_outcome, refusal_of,
     refusal_of_size, repeated, told,
 };
 use crate::authorizer::Operation;
@@ -62,7 +62,7 @@ pub(super) fn handle(
     }
     call.extension(Extension::AlterScram(changes));
     AwaitCommand::park(controller_deadline(call), move |_, wake| {
-        let decided = match outcome(wake, Reply::items) {
+        let decided = match extension_outcome(wake, Reply::items) {
             Ok(items) => items.into_iter().map(told).collect(),
             Err(error) => vec![refusal_of(error); asked.len()],
         };

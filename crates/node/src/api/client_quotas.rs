@@ -1,7 +1,8 @@
 //! DescribeClientQuotas and AlterClientQuotas (KIP-546).
 
 use super::support::{
-    ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, outcome, refusal_of_size, told,
+    ANSWERED_MAX, CLUSTER_NOT_ALLOWED, Refusal, controller_deadline, extension_outcome,
+    refusal_of_size, told,
 };
 use crate::authorizer::Operation;
 use crate::call::{Answer, AwaitCommand, Call};
@@ -142,7 +143,7 @@ pub(super) fn alter(
     let changes = parsed.iter().flatten().cloned().collect();
     call.extension(Extension::AlterQuotas { changes, validate_only: request.validate_only });
     AwaitCommand::park(controller_deadline(call), move |_, wake| {
-        let mut decided = outcome(wake, Reply::items).map(Vec::into_iter);
+        let mut decided = extension_outcome(wake, Reply::items).map(Vec::into_iter);
         let outcomes = parsed.iter().map(|parsed| {
             parsed.as_ref().map_err(Clone::clone)?;
             let next = decided.as_mut().map_err(|error| error.clone())?.next();

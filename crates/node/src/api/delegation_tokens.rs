@@ -2,7 +2,7 @@
 //!
 //! The metadata holds no token's secret. A broker computes it from the token's id and `delegation.token.secret.key`.
 
-use super::support::{controller_deadline, outcome};
+use super::support::{controller_deadline, extension_outcome};
 use crate::call::{Answer, AwaitCommand, Call};
 use crate::login::Login;
 use crate::outbox::Wake;
@@ -76,7 +76,7 @@ pub(super) fn create(
         (at_most(call, LIFETIME, request.max_lifetime_ms), at_most(call, PERIOD, -1));
     call.extension(Extension::CreateToken { owner, requester, renewers, lifetime_ms, period_ms });
     AwaitCommand::park(controller_deadline(call), move |_, wake| {
-        match outcome(wake, Reply::token) {
+        match extension_outcome(wake, Reply::token) {
             Err(error) => with_code(error.code),
             Ok(token) => CreateDelegationTokenResponse {
                 issue_timestamp_ms: token.issued_ms,
@@ -184,7 +184,7 @@ impl<T: 'static> ExpiryChange<T> {
         call.extension((self.command)(id, call.context.principal.to_string(), self.period_ms));
         let response = self.response;
         AwaitCommand::park(controller_deadline(call), move |_, wake| {
-            match outcome(wake, Reply::token) {
+            match extension_outcome(wake, Reply::token) {
                 Ok(token) => response(ErrorCode::None, token.expiry_ms),
                 Err(error) => response(error.code, -1),
             }
@@ -210,7 +210,9 @@ impl<T: 'static> Parked for ExpiryChange<T> {
             },
             wake => {
                 self.has_caught_up = true;
-                outcome(wake, Some).map_err(|error| error.code).and_then(|_| self.search(call))
+                extension_outcome(wake, Some)
+                    .map_err(|error| error.code)
+                    .and_then(|_| self.search(call))
             }
         };
         goes_on

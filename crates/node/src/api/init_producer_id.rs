@@ -9,6 +9,7 @@ use crate::parked::{Parked, Progress};
 use crate::producer_ids::Drawn;
 use crate::transactions::change;
 use headwater_metadata::command::{AllocateProducerIds, Command, CommandReply};
+use headwater_metadata::internal::OpenReply;
 use headwater_protocol::messages::init_producer_id::{
     InitProducerIdRequest, InitProducerIdResponse,
 };
@@ -132,20 +133,21 @@ impl<T> Parked for AwaitBlock<T> {
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<T> {
         match wake {
-            Wake::Command(Ok(CommandReply::ProducerIds { first, count })) => {
+            Wake::Command(outcome) => {
+                let Ok(OpenReply::Plain(CommandReply::ProducerIds { first, count })) = *outcome
+                else {
+                    for waiting in call.node.producer_ids.failed() {
+                        call.out.wake(waiting);
+                    }
+                    return self.finish(call, Err(ErrorCode::CoordinatorLoadInProgress));
+                };
                 let block = first.0..first.0.saturating_add(i64::from(count));
                 for waiting in call.node.producer_ids.refill(block) {
                     call.out.wake(waiting);
                 }
             }
-            Wake::Command(_) => {
-                for waiting in call.node.producer_ids.failed() {
-                    call.out.wake(waiting);
-                }
-                return self.finish(call, Err(ErrorCode::CoordinatorLoadInProgress));
-            }
             Wake::Deadline => return self.finish(call, Err(ErrorCode::CoordinatorLoadInProgress)),
-            Wake::Reached | Wake::Job(_) | Wake::Group(_) | Wake::Transaction(_) => {}
+            _ => {}
         }
         match draw(call) {
             Drawn::Id(id) => self.finish(call, Ok(id)),

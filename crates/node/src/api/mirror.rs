@@ -2,7 +2,9 @@
 //!
 //! The request may hold secrets, so no error quotes a setting. The shell reads the source, see `mirror_board.rs`.
 
-use super::support::{CLUSTER_NOT_ALLOWED, outcome, refusal_at_once, refusal_of, refusal_of_size};
+use super::support::{
+    CLUSTER_NOT_ALLOWED, extension_outcome, refusal_at_once, refusal_of, refusal_of_size,
+};
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, AwaitCommand, Call};
 use crate::mirror_board::{MirrorNote, MirrorProbe, MirrorProbed};
@@ -103,7 +105,7 @@ fn submit(
 ) -> Answer<MirrorResponse> {
     call.extension(Extension::Mirror { name, change });
     AwaitCommand::park(deadline_ms, |_, wake| {
-        respond(outcome(wake, Reply::items).map(|_| Vec::new()))
+        respond(extension_outcome(wake, Reply::items).map(|_| Vec::new()))
     })
 }
 
@@ -187,10 +189,7 @@ impl Parked for Probing {
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<MirrorResponse> {
         let probed = match wake {
-            Wake::Job(found) => match found.downcast::<Result<MirrorProbed, CommandError>>() {
-                Ok(probed) => *probed,
-                Err(_) => Err(CommandError::bare(ErrorCode::UnknownServerError)),
-            },
+            Wake::MirrorProbed(probed) => *probed,
             Wake::Deadline => {
                 let text = "The source has not answered in time. Nothing was changed.";
                 Err(CommandError::new(ErrorCode::RequestTimedOut, text))

@@ -5,6 +5,7 @@ use crate::call::Call;
 use crate::outbox::Wake;
 use crate::partition::Partition;
 use headwater_metadata::command::{CommandError, CommandReply};
+use headwater_metadata::internal::OpenReply;
 use headwater_metadata::limits;
 use headwater_protocol::wire::Str;
 use headwater_types::ErrorCode;
@@ -65,15 +66,20 @@ pub(super) fn outcome<T>(
     wake: Wake,
     pick: impl FnOnce(CommandReply) -> Option<T>,
 ) -> Result<T, CommandError> {
+    extension_outcome(wake, |reply| reply.into_plain().and_then(pick))
+}
+
+/// Like [`outcome`], for a command that [`Call::extension`] has sent.
+pub(super) fn extension_outcome<T>(
+    wake: Wake,
+    pick: impl FnOnce(OpenReply) -> Option<T>,
+) -> Result<T, CommandError> {
     match wake {
-        Wake::Command(Ok(reply)) => {
-            pick(reply).ok_or(CommandError::bare(ErrorCode::UnknownServerError))
+        Wake::Command(outcome) => {
+            pick((*outcome)?).ok_or(CommandError::bare(ErrorCode::UnknownServerError))
         }
-        Wake::Command(Err(error)) => Err(error),
         Wake::Deadline => Err(CommandError::bare(ErrorCode::RequestTimedOut)),
-        Wake::Reached | Wake::Job(_) | Wake::Group(_) | Wake::Transaction(_) => {
-            Err(CommandError::bare(ErrorCode::UnknownServerError))
-        }
+        _ => Err(CommandError::bare(ErrorCode::UnknownServerError)),
     }
 }
 

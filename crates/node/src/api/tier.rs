@@ -64,13 +64,11 @@ impl Parked for Asking {
     type Response = TierResponse;
 
     fn resume(&mut self, call: &mut Call<'_>, wake: Wake) -> Progress<TierResponse> {
-        let refused = |error, message| TierRequest::default().refused(error, message);
         let mut response = match wake {
-            Wake::Job(answer) => match answer.downcast::<TierResponse>() {
-                Ok(response) => *response,
-                Err(_) => refused(ErrorCode::UnknownServerError, None),
-            },
-            Wake::Deadline => refused(ErrorCode::RequestTimedOut, Some(TOO_LATE)),
+            Wake::Tier(response) => *response,
+            Wake::Deadline => {
+                TierRequest::default().refused(ErrorCode::RequestTimedOut, Some(TOO_LATE))
+            }
             _ => return Progress::Waits,
         };
         if self.action == action::STATUS {

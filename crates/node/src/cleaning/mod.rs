@@ -13,7 +13,7 @@ mod throttle;
 
 use crate::facts::{Fact, Facts};
 use crate::node::View;
-use crate::outbox::{Effect, Outbox, Pool};
+use crate::outbox::{Outbox, Pool};
 use crate::partition::{Partition, Turn};
 pub(crate) use choice::Candidate;
 use choice::choose;
@@ -153,7 +153,7 @@ impl Cleaners {
             let until_ms = now.monotonic_ms.saturating_add(WANTED_MS_MAX);
             all.state.lock().wanted_until_ms = until_ms;
         });
-        out.push(Effect::Task { pool: Pool::Clean, task });
+        out.run_task(Pool::Clean, task);
     }
 
     /// Prevents further steps, because the broker is stopping. The next startup cleans up unfinished work.
@@ -271,7 +271,7 @@ impl Drop for Claim {
 impl Cleaner {
     fn queue(self, out: &mut Outbox) {
         let task = Box::new(move |out: &mut Outbox| self.run(out));
-        out.push(Effect::Task { pool: Pool::Clean, task });
+        out.run_task(Pool::Clean, task);
     }
 
     fn run(mut self, out: &mut Outbox) {

@@ -11,7 +11,7 @@ use crate::context::RequestContext;
 use crate::error::code_of;
 use crate::facts::{Fact, Facts};
 use crate::node::Node;
-use crate::outbox::{Effect, Outbox, Pool};
+use crate::outbox::{Outbox, Pool};
 use crate::partition::{Partition, PartitionError, Promise, Proof, TransactionalBatch};
 use headwater_coordinator::{Loader, LogRecord, Output, Replies, Shard};
 use headwater_log::{Origin, TransactionEnd};
@@ -188,7 +188,7 @@ impl<K: Kind> Hosted<K> {
             }
             other => {
                 if matches!(other, State::Failed) {
-                    out.push(self.attend_now());
+                    self.attend_now(out);
                 }
                 inner.state = other;
                 return Some(K::refuse(&request, ErrorCode::CoordinatorLoadInProgress));
@@ -261,7 +261,7 @@ impl<K: Kind> Hosted<K> {
                 inner.state = State::Loading;
                 let hosted = Arc::clone(self);
                 let task = Box::new(move |out: &mut Outbox| hosted.load(now, out));
-                step.out.push(Effect::Task { pool: Pool::Open, task });
+                step.out.run_task(Pool::Open, task);
             }
             State::Failed => {
                 inner.state =
@@ -279,8 +279,8 @@ impl<K: Kind> Hosted<K> {
         inner.ask_for_attention(self.index(), out);
     }
 
-    fn attend_now(&self) -> Effect {
-        Effect::schedule(K::due(self.index()), None)
+    fn attend_now(&self, out: &mut Outbox) {
+        out.schedule(K::due(self.index()), None);
     }
 
     /// Activates the machine after its log was read.
@@ -340,7 +340,7 @@ impl<K: Kind> Hosted<K> {
         let fresh: Vec<_> = fresh.collect();
         inner.news.extend(fresh);
         if matches!(inner.state, State::Active(_)) {
-            out.push(self.attend_now());
+            self.attend_now(out);
         }
     }
 
@@ -445,10 +445,10 @@ impl<K: Kind> Hosted<K> {
     fn send(&self, replies: Replies<K::Response>, out: &mut Outbox) {
         if let Some(due) = K::ANSWERS_DUE.filter(|_| !replies.is_empty()) {
             self.mailbox.lock().extend(replies);
-            return out.push(Effect::schedule(due, None));
+            return out.schedule(due, None);
         }
         for (ticket, response) in replies {
-            out.push(Effect::Wake(ticket, K::wake(self.index(), response)));
+            out.resume(ticket, K::wake(self.index(), response));
         }
     }
 
@@ -516,7 +516,7 @@ impl<K: Kind> Drop for EndsLoading<'_, K> {
             && let Some(state) = self.state.take()
         {
             inner.state = state;
-            self.out.push(self.hosted.attend_now());
+            self.hosted.attend_now(self.out);
         }
     }
 }
@@ -535,7 +535,7 @@ impl<K: Kind> Inner<K> {
             && self.attended_ms.is_none_or(|at_ms| at_ms > due_ms)
         {
             self.attended_ms = Some(due_ms);
-            out.push(Effect::schedule(K::due(partition), Some(due_ms)));
+            out.schedule(K::due(partition), Some(due_ms));
         }
     }
 }

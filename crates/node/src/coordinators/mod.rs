@@ -15,7 +15,7 @@ pub(crate) use placement::{internal_topic, leader_of, partition_in, partition_of
 use crate::context::RequestContext;
 use crate::facts::Facts;
 use crate::node::{Node, View};
-use crate::outbox::{Effect, Outbox, Wake};
+use crate::outbox::{Outbox, Wake};
 use crate::shell::Due;
 use arc_swap::ArcSwap;
 use headwater_coordinator::{Machine, Replies};
@@ -145,7 +145,7 @@ impl<K: Kind> Coordinator<K> {
                 Arc::clone,
             );
             if same.is_none() {
-                out.push(Effect::schedule(K::due(index.0), None));
+                out.schedule(K::due(index.0), None);
             }
             after.insert(index.0, hosted);
         }

@@ -7,13 +7,14 @@
 use super::Held;
 use super::answer::Mention;
 use super::request::{Me, Topics, forgotten};
-use crate::ask::{Ask, PeerConnection, PeerRequest};
 use crate::facts::Fact;
 use crate::fetch_session::{NO_SESSION, next_epoch};
-use crate::outbox::{Effect, Outbox};
+use crate::outbox::Outbox;
 use crate::partition::Busy;
+use crate::peers::{OutboundRequest, PeerConnection, PeerRequest, RequestId};
 use crate::replica_fetch;
 use crate::replication_throttle::ReplicationThrottle;
+use crate::shell::Due;
 use headwater_metadata::config::BrokerConfig;
 use headwater_protocol::messages::fetch::{FetchRequest, FetchResponse};
 use headwater_replication::FollowerFetch;
@@ -227,19 +228,19 @@ impl Fetcher {
             }
             let due_ms = self.asked_ms.saturating_add(HELD_MS_MIN);
             if due_ms > now.monotonic_ms {
-                return out.push(Effect::Replicate { leader, at_ms: Some(due_ms) });
+                return out.schedule(Due::Replication(leader), Some(due_ms));
             }
             (self.records, self.has_replaced) = (Flight::Idle, true);
             self.end_session();
         }
         if self.pause.until_ms > now.monotonic_ms {
-            return out.push(Effect::Replicate { leader, at_ms: Some(self.pause.until_ms) });
+            return out.schedule(Due::Replication(leader), Some(self.pause.until_ms));
         }
         let (topics, resume_ms) = self.name_due(settings, now, out);
         if self.session.standing.is_empty() {
             self.end_session();
             if resume_ms < u64::MAX {
-                out.push(Effect::Replicate { leader, at_ms: Some(resume_ms) });
+                out.schedule(Due::Replication(leader), Some(resume_ms));
             }
             return;
         }
@@ -343,7 +344,7 @@ impl Fetcher {
         } else if !self.changed.is_empty() {
             // Only busy partitions are left, and a producer may wait for them.
             let at_ms = now.map(|now| now.monotonic_ms.saturating_add(BUSY_MS));
-            out.push(Effect::Replicate { leader, at_ms });
+            out.schedule(Due::Replication(leader), at_ms);
         }
     }
 
@@ -360,15 +361,12 @@ impl Fetcher {
         let wait_ms = u64::try_from(request.max_wait_ms).unwrap_or(0);
         let timeout_ms = wait_ms.saturating_add(self.answer_ms);
         let bytes_max = usize::try_from(request.max_bytes).unwrap_or(0);
-        let answer_bytes_max = bytes_max.saturating_add(BATCH_BYTES_MAX);
-        out.push(Effect::Ask(Box::new(Ask {
-            broker,
-            connection,
-            number,
+        out.send(OutboundRequest {
+            id: RequestId { broker, connection, number },
             timeout_ms,
-            answer_bytes_max,
-            request: PeerRequest::Fetch(request),
-        })));
+            response_bytes_max: bytes_max.saturating_add(BATCH_BYTES_MAX),
+            body: PeerRequest::Fetch(request),
+        });
         Flight::Asked(number)
     }
 

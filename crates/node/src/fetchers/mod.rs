@@ -5,19 +5,20 @@
 //! once on another connection, because with `durability=fsync` a producer waits for it. Both requests are Kafka's
 //! Fetch, and the leader treats them alike.
 //!
-//! Nothing here does I/O: requests leave as [`Effect::Ask`], and [`Node::answered`] receives the responses.
+//! Nothing here does I/O: requests leave through the outbox, and [`Node::fetch_answered`] receives the responses.
 
 mod answer;
 mod fetcher;
 mod request;
 
-use crate::ask::PeerConnection;
 use crate::facts::Fact;
 use crate::log_starts;
 use crate::node::{Node, View};
-use crate::outbox::{Effect, Outbox, Pool};
+use crate::outbox::{Outbox, Pool};
 use crate::partition::Partition;
+use crate::peers::{PeerConnection, RequestId};
 use crate::replication_throttle::ReplicationThrottle;
+use crate::shell::Due;
 use fetcher::Fetcher;
 use headwater_metadata::image::{Delta, Image};
 use headwater_protocol::messages::fetch::FetchResponse;
@@ -64,11 +65,11 @@ impl Fetchers {
             if log_starts::write(&partitions).is_ok() {
                 partitions.iter().for_each(|partition| partition.wake_deleters(out));
                 for leader in self.leaders() {
-                    out.push(Effect::Replicate { leader, at_ms: None });
+                    out.schedule(Due::Replication(leader), None);
                 }
             }
         });
-        out.push(Effect::Task { pool: Pool::Background, task });
+        out.run_task(Pool::Background, task);
     }
 
     /// Gives each partition that a new image has changed to the fetcher of its leader.
@@ -107,7 +108,7 @@ impl Fetchers {
         }
         drop(fetchers);
         for leader in leaders {
-            out.push(Effect::Replicate { leader, at_ms: None });
+            out.schedule(Due::Replication(leader), None);
         }
     }
 
@@ -118,8 +119,8 @@ impl Fetchers {
 }
 
 impl Node {
-    /// Sends the next fetch to the leader of partitions that this broker follows, unless one is in flight. An
-    /// [`Effect::Replicate`] requests this call.
+    /// Sends the next fetch to the leader of partitions that this broker follows, unless one is in flight.
+    /// [`Due::Replication`] requests this call.
     pub fn replicate(&self, leader: BrokerId, now: Now, out: &mut Outbox) {
         let view = self.view();
         let Some(me) = Me::of(&view.image, self.me(), self.incarnation()) else { return };
@@ -155,9 +156,7 @@ impl Node {
     /// Handles a fetch response, or the reason why the leader is unreachable.
     pub(crate) fn fetch_answered(
         &self,
-        leader: BrokerId,
-        connection: PeerConnection,
-        number: u64,
+        RequestId { broker: leader, connection, number }: RequestId,
         answer: Result<FetchResponse, String>,
         now: Now,
         out: &mut Outbox,

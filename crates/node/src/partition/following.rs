@@ -111,7 +111,7 @@ impl Partition {
     }
 
     /// The entry for the next fetch. `None` if this broker follows no leader, or the log is not open yet. In that case
-    /// this starts opening the log, which ends with an [`Effect::Replicate`](crate::Effect::Replicate).
+    /// this starts opening the log, which schedules [`Due::Replication`](crate::Due::Replication) at its end.
     ///
     /// # Errors
     /// Another thread holds the partition's lock, perhaps on a slow disk. Other partitions must not wait for it.

@@ -6,7 +6,7 @@ use super::phase::{LongTask, Phase};
 use super::{Chore, Partition, PartitionError, State};
 use crate::facts::Fact;
 use crate::folder::Folder;
-use crate::outbox::{Effect, JobOutcome, Outbox};
+use crate::outbox::{JobOutcome, Outbox};
 use crate::replica_session::Urgency;
 use headwater_log::{
     ChangeError, DiskError, FolderError, LeadError, Log, LogIdentity, PartitionCheckpoint, SyncPlan,
@@ -351,7 +351,7 @@ impl Partition {
             }
             Box::new(())
         });
-        out.push(Effect::Job { reply_to: None, job });
+        out.run_job(job, None);
     }
 
     /// The partition's entry in a log directory's checkpoint. `None` if the log is not open, so that the old entry

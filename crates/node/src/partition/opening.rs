@@ -8,8 +8,9 @@ use super::lifecycle::role_of;
 use super::phase::{Phase, Serving};
 use super::{FOLDER_FAILED, Partition, PartitionError, State};
 use crate::facts::{Fact, Replica};
-use crate::outbox::{Effect, Outbox, Pool};
+use crate::outbox::{Outbox, Pool};
 use crate::settings::log_config;
+use crate::shell::Due;
 use headwater_log::{DiskError, Log, LogConfig, LogIdentity, OpenError};
 use headwater_metadata::config::TopicConfig;
 use headwater_types::{Now, Ticket};
@@ -56,7 +57,7 @@ impl Partition {
             self.enter(&mut state.phase, Phase::Opening);
             let partition = Arc::clone(self);
             let task = Box::new(move |out: &mut Outbox| partition.open_files(now, out));
-            out.push(Effect::Task { pool: Pool::Open, task });
+            out.run_task(Pool::Open, task);
         }
     }
 
@@ -107,7 +108,7 @@ impl Partition {
         state.waiters.opened(out);
         // A log that could not be opened has to wait for the next tick.
         if let (Phase::Serving(_), Some(leader)) = (&state.phase, state.followed(self.me)) {
-            out.push(Effect::Replicate { leader, at_ms: None });
+            out.schedule(Due::Replication(leader), None);
         }
     }
 

@@ -9,7 +9,7 @@
 
 use super::phase::Phase;
 use super::{Partition, State};
-use crate::outbox::{Effect, Outbox, Pool};
+use crate::outbox::{Outbox, Pool};
 use headwater_types::Now;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -79,7 +79,7 @@ impl UnreadCache {
                 oldest.iter().for_each(|chunk| chunk.evict(now));
                 drop(running);
             });
-            out.push(Effect::Task { pool: Pool::Background, task });
+            out.run_task(Pool::Background, task);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Requests that wait for a partition's log to grow, or for its high watermark to move.
 
 use super::watches::Watches;
-use crate::outbox::{Effect, Outbox};
+use crate::outbox::Outbox;
 use crate::replica_session::Urgency;
 use crate::shell::Due;
 use headwater_types::{EndOffset, Ticket};
@@ -121,7 +121,7 @@ impl Waiters {
     fn attend_to_coordinators(&mut self, out: &mut Outbox) {
         let markers = std::mem::take(&mut self.has_marker).then_some(Due::Markers);
         for due in self.coordinator.take().into_iter().chain(markers) {
-            out.push(Effect::schedule(due, None));
+            out.schedule(due, None);
         }
     }
 
@@ -199,7 +199,7 @@ mod tests {
     fn wakes(waiters: &mut Waiters, high_watermark: i64) -> usize {
         let mut out = Outbox::new();
         waiters.moved(EndOffset(high_watermark), &mut out);
-        out.drain().count()
+        out.take_effects().count()
     }
 
     #[test]

@@ -5,7 +5,7 @@
 
 use super::phase::Phase;
 use super::{Partition, State};
-use crate::outbox::{Effect, Outbox, Pool};
+use crate::outbox::{Outbox, Pool};
 use crate::replica_session::Urgency;
 use headwater_log::FileSlice;
 use headwater_types::{Offset, Ticket};
@@ -84,7 +84,7 @@ impl Partition {
         if state.warming == Warming::Idle {
             let partition = Arc::clone(self);
             let task = Box::new(move |out: &mut Outbox| partition.warm(from, bytes, out));
-            out.push(Effect::Task { pool: Pool::Open, task });
+            out.run_task(Pool::Open, task);
         }
         let waits = state.warming != Warming::Failed;
         state.warming = if waits { Warming::Running } else { Warming::Idle };

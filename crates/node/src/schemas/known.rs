@@ -5,7 +5,7 @@
 //! another has misused its id.
 
 use super::Question;
-use crate::outbox::{Effect, Outbox};
+use crate::outbox::Outbox;
 use crate::shell::Due;
 use headwater_types::{Now, Ticket};
 use parking_lot::Mutex;
@@ -114,7 +114,7 @@ impl KnownSchemas {
         };
         if asks && state.has_room_for(question) && state.open.insert(question.clone()) {
             state.queued.push_back(question.clone());
-            out.push(Effect::schedule(Due::SchemaLookups, None));
+            out.schedule(Due::SchemaLookups, None);
         }
         verdict
     }

@@ -7,10 +7,10 @@ use super::Env;
 use super::entry::{Entry, State};
 use super::letter_batch::{Delay, Letters, Order, Run, build};
 use crate::node::{Node, View};
-use crate::outbox::{Effect, Outbox, Pool};
+use crate::outbox::{Outbox, Pool};
 use crate::partition::{Partition, Promise};
+use crate::peers::{PeerConnection, PeerRequest, PeerResponse};
 use crate::settings::topic_config;
-use crate::share_state::{ShareRequest, ShareResponse};
 use crate::shell::Due;
 use crate::topic_name::is_valid_topic_name;
 use headwater_metadata::command::{Command, CreateTopics, NewTopic};
@@ -133,11 +133,11 @@ impl Entry {
             let letters = &mut entry.state.lock().letters;
             if letters.attempt == attempt {
                 letters.stage = Stage::Built(built);
-                out.push(Effect::schedule(Due::Shares, None));
+                out.schedule(Due::Shares, None);
             }
         };
         env.node.shares.watch(&self.key);
-        env.out.push(Effect::Task { pool: Pool::Open, task: Box::new(task) });
+        env.out.run_task(Pool::Open, Box::new(task));
         Ok(())
     }
 
@@ -207,7 +207,7 @@ impl Entry {
         };
         let (entry, attempt) = (Arc::clone(self), state.letters.attempt);
         let done = move |node: &Node,
-                         answer: Result<ShareResponse, String>,
+                         answer: Result<PeerResponse, String>,
                          now: Now,
                          out: &mut Outbox| {
             entry.change(&mut Env { node, now, out }, |state, env| {
@@ -219,7 +219,8 @@ impl Entry {
                 }
             });
         };
-        env.node.share_peers.send(leader, ShareRequest::Produce(request), env.out, Box::new(done));
+        let to = (leader, PeerConnection::DeadLetters);
+        env.node.share_peers.send(to, PeerRequest::Produce(request), env.out, Box::new(done));
         Ok(Stage::Sent)
     }
 
@@ -251,7 +252,7 @@ impl Entry {
             let configs = vec![(CONSENT.to_owned(), Some("true".to_owned()))];
             let topics = vec![NewTopic { name: name.to_owned(), configs, ..NewTopic::default() }];
             let command = Command::CreateTopics(CreateTopics { topics, validate_only: false });
-            env.out.push(Effect::Command { reply_to: None, command });
+            env.out.submit(command, None);
             if std::mem::replace(&mut state.letters.has_asked_for_topic, true) {
                 return refuse("the topic is not created yet");
             }
@@ -315,9 +316,9 @@ fn archive(state: &mut State, runs: &[Run]) {
 }
 
 /// The outcome of a produce to another broker.
-fn check(answer: Result<ShareResponse, String>) -> Result<(), String> {
+fn check(answer: Result<PeerResponse, String>) -> Result<(), String> {
     let result = match answer? {
-        ShareResponse::Produce(response) => {
+        PeerResponse::Produce(response) => {
             response.responses.into_iter().flat_map(|topic| topic.partition_responses).next()
         }
         _ => None,

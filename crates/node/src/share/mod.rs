@@ -23,7 +23,7 @@ pub(crate) use sessions::Session;
 use crate::call::Call;
 use crate::features::has_share_groups;
 use crate::node::{Node, View};
-use crate::outbox::{Effect, Outbox};
+use crate::outbox::Outbox;
 use crate::partition::{Partition, PartitionError};
 use crate::shell::Due;
 use figures::Tally;
@@ -113,7 +113,7 @@ impl Shares {
             }
         }
         if has_work {
-            out.push(Effect::schedule(Due::Shares, None));
+            out.schedule(Due::Shares, None);
         }
     }
 
@@ -217,7 +217,7 @@ impl Shares {
 
     fn set_timer(&self, key: &ShareKey, at_ms: u64, out: &mut Outbox) {
         self.agenda.lock().timers.insert((at_ms, key.clone()));
-        out.push(Effect::schedule(Due::Shares, Some(at_ms)));
+        out.schedule(Due::Shares, Some(at_ms));
     }
 }
 

@@ -71,7 +71,7 @@ mod tests {
     fn woken(queue: &mut Queue, next: i64, end: i64) -> Vec<u32> {
         let mut out = Outbox::new();
         queue.offer(Some((Offset(next), EndOffset(end))), &mut out);
-        let places = out.drain().filter_map(|effect| match effect {
+        let places = out.take_effects().filter_map(|effect| match effect {
             Effect::Wake(ticket, _) => Some(ticket.place),
             _ => None,
         });

@@ -5,11 +5,11 @@
 
 use super::PeerDone;
 use super::gather::Results;
-use super::peers::{ShareRequest, ShareResponse};
 use crate::authorizer::{Operation, Resource};
 use crate::call::{Answer, Call};
 use crate::node::Node;
 use crate::outbox::Outbox;
+use crate::peers::{PeerConnection, PeerRequest, PeerResponse};
 use crate::waiting::{Condition, wait_for};
 use headwater_protocol::extension::share::{ShareProgress, address_to_leader};
 use headwater_protocol::messages::describe_share_group_offsets::{
@@ -109,7 +109,8 @@ pub(super) fn ask(
                     take(place, told.map_or(Err(ErrorCode::LeaderNotAvailable), |it| it.1), out);
                 }
             });
-            node.share_peers.send(leader, ShareRequest::Progress(request(some)), out, done);
+            let body = PeerRequest::DescribeShareGroupOffsets(request(some));
+            node.share_peers.send((leader, PeerConnection::ShareOffsets), body, out, done);
         }
     }
 }
@@ -129,8 +130,8 @@ fn request(asked: &[(usize, &ShareKey, &str)]) -> Request {
     request
 }
 
-fn read(answer: Result<ShareResponse, String>) -> Vec<(TopicPartition, Told)> {
-    let Ok(ShareResponse::Progress(response)) = answer else { return Vec::new() };
+fn read(answer: Result<PeerResponse, String>) -> Vec<(TopicPartition, Told)> {
+    let Ok(PeerResponse::DescribeShareGroupOffsets(response)) = answer else { return Vec::new() };
     let topics = response.groups.iter().flat_map(|group| &group.topics);
     let partitions = topics.flat_map(|topic| topic.partitions.iter().map(move |one| (topic, one)));
     let told = partitions.map(|(topic, one)| {

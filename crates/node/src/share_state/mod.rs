@@ -17,7 +17,6 @@ mod wire;
 pub(crate) use gather::{ask_hosted_states, ask_states};
 pub(crate) use leaders::{answer_as_leader, ask_leaders};
 pub(crate) use peers::SharePeers;
-pub use peers::{ShareAsk, ShareRequest, ShareResponse};
 pub(crate) use persister::Persister;
 pub(crate) use upkeep::StateUpkeep;
 pub use upkeep::{ShareLag, ShareStateFigures};
@@ -26,7 +25,8 @@ pub(crate) use wire::StateApi;
 use crate::context::RequestContext;
 use crate::coordinators::{Coordinator, Hosted, Kind};
 use crate::node::{Node, View};
-use crate::outbox::{Effect, Outbox, Wake};
+use crate::outbox::{Outbox, Wake};
+use crate::peers::PeerResponse;
 use crate::shell::Due;
 use headwater_metadata::decide::SHARE_STATE_TOPIC;
 use headwater_metadata::image::Delta;
@@ -40,7 +40,7 @@ pub(crate) type StateDone = Box<dyn FnOnce(&Node, StateResult, Now, &mut Outbox)
 
 /// The callback for the response to a [`SharePeers::send`].
 pub(crate) type PeerDone =
-    Box<dyn FnOnce(&Node, Result<ShareResponse, String>, Now, &mut Outbox) + Send>;
+    Box<dyn FnOnce(&Node, Result<PeerResponse, String>, Now, &mut Outbox) + Send>;
 
 /// The maximum size of another broker's response. A state has at most 1 MiB.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
@@ -57,7 +57,7 @@ impl Kind for ShareStates {
     }
 
     fn wake(_: i32, result: StateResult) -> Wake {
-        Wake::Job(Box::new(result))
+        Wake::ShareState(Box::new(result))
     }
 
     fn world(node: &Node, _: Option<&RequestContext>) -> Arc<Self::World> {
@@ -103,7 +103,7 @@ impl Node {
 
 /// Schedules the queues to be processed at once.
 fn attend_now(out: &mut Outbox) {
-    out.push(Effect::schedule(Due::SharePersister, None));
+    out.schedule(Due::SharePersister, None);
 }
 
 /// The earliest time for which a queue has scheduled its work. A later deadline needs no extra timer in the shell.
@@ -115,7 +115,7 @@ impl Timer {
         self.0.take_if(|at_ms| *at_ms <= now.monotonic_ms);
         if let Some(due_ms) = due_ms.filter(|due_ms| self.0.is_none_or(|at_ms| at_ms > *due_ms)) {
             self.0 = Some(due_ms);
-            out.push(Effect::schedule(Due::SharePersister, Some(due_ms)));
+            out.schedule(Due::SharePersister, Some(due_ms));
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Takes each operation on a share partition's state to its share coordinator, and brings the result back.
 
-use super::peers::{STATE_LANES, ShareAsk, ShareResponse};
 use super::queue::{Open, Queue};
 use super::{ANSWER_BYTES_MAX, StateDone, Timer, attend_now, wire};
 use crate::coordinators::{Hosted, internal_topic, partition_in, partition_of};
 use crate::node::{Node, View};
-use crate::outbox::{Effect, Outbox};
+use crate::outbox::Outbox;
+use crate::peers::{OutboundRequest, PeerConnection, PeerResponse, RequestId};
 use crate::transactions::Timed;
 use headwater_metadata::command::{Command, CreateTopics};
 use headwater_metadata::decide::SHARE_STATE_TOPIC;
@@ -16,6 +16,9 @@ use std::sync::Arc;
 
 /// The minimum time between two requests to create the topic, in ms.
 const CREATE_EVERY_MS: u64 = 1_000;
+
+/// The number of connections to each other broker. A group always uses the same one.
+const CONNECTIONS: u8 = 8;
 
 const NOT_AVAILABLE: StateResult = Err(ErrorCode::CoordinatorNotAvailable);
 
@@ -88,18 +91,18 @@ impl Persister {
     }
 
     /// Another broker has answered, or cannot be reached.
-    pub(super) fn answered(
+    pub fn answered(
         &self,
         node: &Node,
-        ask: &ShareAsk,
-        response: Option<ShareResponse>,
+        request: RequestId,
+        response: Option<PeerResponse>,
         now: Now,
         out: &mut Outbox,
     ) {
         let results = response.as_ref().map(wire::results).unwrap_or_default();
         let mut round = Round::new(node, now);
         let mut inner = self.0.lock();
-        let mut sent = inner.queue.take_sent((ask.broker, ask.lane), ask.number);
+        let mut sent = inner.queue.take_sent(request);
         for (partition, result) in results {
             if let Some(id) = sent.remove(&partition) {
                 inner.settle(id, result, &mut round);
@@ -128,9 +131,9 @@ impl Persister {
         for open in inner.queue.take_failed(now.monotonic_ms, timeout_ms) {
             inner.end(open, NOT_AVAILABLE, &mut round);
         }
-        for ((broker, lane), number, request) in inner.queue.take_requests() {
-            let answer_bytes_max = ANSWER_BYTES_MAX;
-            out.ask_share(ShareAsk { broker, lane, number, timeout_ms, answer_bytes_max, request });
+        for (id, body) in inner.queue.take_requests() {
+            let response_bytes_max = ANSWER_BYTES_MAX;
+            out.send(OutboundRequest { id, timeout_ms, response_bytes_max, body });
         }
         let next_ms = inner.queue.next_ms(timeout_ms);
         inner.timer.set(next_ms, now, out);
@@ -145,7 +148,7 @@ impl Persister {
 type Local = (Arc<Hosted<ShareStates>>, Ticket, (ShareKey, StateOp));
 
 impl Inner {
-    /// Puts the ready operations into their lanes. Returns those for this broker.
+    /// Queues the ready operations for their connections. Returns those for this broker.
     fn route(&mut self, round: &mut Round<'_>, out: &mut Outbox) -> Vec<Local> {
         let mut local = Vec::new();
         for id in self.queue.take_ready(round.now.monotonic_ms) {
@@ -156,8 +159,9 @@ impl Inner {
                 }
                 _ if open.is_from_peer => self.settle(id, Err(ErrorCode::NotCoordinator), round),
                 Route::There(broker) => {
-                    let lane = partition_of(&open.key.group, STATE_LANES.into());
-                    self.queue.enter_lane((broker, u8::try_from(lane).unwrap_or(0)), id);
+                    let index = partition_of(&open.key.group, CONNECTIONS.into());
+                    let connection = PeerConnection::ShareState(u8::try_from(index).unwrap_or(0));
+                    self.queue.enqueue((broker, connection), id);
                 }
                 Route::Unknown => {
                     self.create_topic(round, out);
@@ -176,7 +180,7 @@ impl Inner {
         {
             self.create_from_ms = now_ms.saturating_add(CREATE_EVERY_MS);
             let create = CreateTopics { topics: vec![topic], validate_only: false };
-            out.push(Effect::Command { reply_to: None, command: Command::CreateTopics(create) });
+            out.submit(Command::CreateTopics(create), None);
         }
     }
 

@@ -1,10 +1,10 @@
-//! The persister's pending operations, with their retries, deadlines and lanes.
+//! The persister's pending operations, with their retries, deadlines and connections.
 
 use super::StateDone;
-use super::peers::ShareRequest;
 use super::wire;
+use crate::peers::{ConnectionKey, InFlight, PeerRequest, RequestId};
 use headwater_share::internal::{ShareKey, StateOp};
-use headwater_types::{BrokerId, TopicPartition};
+use headwater_types::TopicPartition;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::mem::discriminant;
 
@@ -21,11 +21,11 @@ const JOINED_MAX: usize = 200;
 /// A request takes no more operations once its writes have this many batches.
 const BATCHES_MAX: usize = 100_000;
 
-/// Operations of a lane that are considered for one request.
+/// Operations of a queue that are considered for one request.
 const CONSIDERED_MAX: usize = 2_000;
 
-/// A connection to another broker.
-pub(super) type LaneId = (BrokerId, u8);
+/// The ids of the operations in one request.
+type Batch = BTreeMap<TopicPartition, u64>;
 
 /// A pending operation.
 pub(super) struct Open {
@@ -45,8 +45,8 @@ impl Open {
     }
 }
 
-/// Each pending operation is ready, paused, in a lane, or at a local coordinator. Those lists may still hold the ids of
-/// finished operations.
+/// Each pending operation is ready, paused, queued, in flight, or at a local coordinator. Those lists may still hold
+/// the ids of finished operations.
 #[derive(Default)]
 pub(super) struct Queue {
     /// By ascending id, so the first one has the earliest deadline.
@@ -57,16 +57,9 @@ pub(super) struct Queue {
     paused: BTreeSet<(u64, u64)>,
     /// Operations that found the queue full.
     rejected: Vec<Open>,
-    lanes: BTreeMap<LaneId, Lane>,
-}
-
-#[derive(Default)]
-struct Lane {
-    queued: VecDeque<u64>,
-    /// The operations of the request in flight.
-    sent: BTreeMap<TopicPartition, u64>,
-    /// The number of the request in flight.
-    number: u64,
+    /// The operations that wait for a connection to be free.
+    queued: BTreeMap<ConnectionKey, VecDeque<u64>>,
+    in_flight: InFlight<Batch>,
 }
 
 impl Queue {
@@ -105,7 +98,7 @@ impl Queue {
     /// Makes all operations that are not in flight look up their coordinator again.
     pub fn reroute(&mut self) {
         self.ready.extend(std::mem::take(&mut self.paused).into_iter().map(|(_, id)| id));
-        self.ready.extend(self.lanes.values_mut().flat_map(|lane| lane.queued.drain(..)));
+        self.ready.extend(self.queued.values_mut().flat_map(|queued| queued.drain(..)));
     }
 
     /// The operations whose next try is due, oldest first.
@@ -131,9 +124,9 @@ impl Queue {
             failed.extend(self.open.pop_first().map(|(_, open)| open));
         }
         if !failed.is_empty() {
-            // A lane whose request is never answered must not grow.
-            for lane in self.lanes.values_mut() {
-                lane.queued.retain(|id| self.open.contains_key(id));
+            // A queue must not grow behind a request that is never answered.
+            for queued in self.queued.values_mut() {
+                queued.retain(|id| self.open.contains_key(id));
             }
         }
         failed
@@ -149,64 +142,66 @@ impl Queue {
         pause_ms.into_iter().chain(self.deadline_ms(timeout_ms)).min()
     }
 
-    pub fn enter_lane(&mut self, lane: LaneId, id: u64) {
-        self.lanes.entry(lane).or_default().queued.push_back(id);
+    pub fn enqueue(&mut self, key: ConnectionKey, id: u64) {
+        self.queued.entry(key).or_default().push_back(id);
     }
 
-    /// The next request of each lane that has none in flight, with its number.
-    pub fn take_requests(&mut self) -> Vec<(LaneId, u64, ShareRequest)> {
-        let free = self.lanes.iter_mut().filter(|(_, lane)| lane.sent.is_empty());
-        let requests = free.filter_map(|(id, lane)| {
-            let request = lane.join(&self.open)?;
-            lane.number += 1;
-            Some((*id, lane.number, request))
-        });
-        requests.collect()
+    /// The next request of each connection that has none in flight.
+    pub fn take_requests(&mut self) -> Vec<(RequestId, PeerRequest)> {
+        let mut requests = Vec::new();
+        for (&key, queued) in &mut self.queued {
+            if !self.in_flight.is_busy(key)
+                && let Some((batch, request)) = next_batch(queued, &self.open)
+            {
+                requests.push((self.in_flight.start(key, batch), request));
+            }
+        }
+        requests
     }
 
     /// Takes the operations of a completed request.
-    pub fn take_sent(&mut self, lane: LaneId, number: u64) -> BTreeMap<TopicPartition, u64> {
-        let lane = self.lanes.get_mut(&lane).filter(|lane| lane.number == number);
-        lane.map(|lane| std::mem::take(&mut lane.sent)).unwrap_or_default()
+    pub fn take_sent(&mut self, request: RequestId) -> Batch {
+        self.in_flight.complete(request).unwrap_or_default()
     }
 }
 
-impl Lane {
-    /// Batches the first operation with later ones of its group and kind. None overtakes an earlier one of its
-    /// partition.
-    fn join(&mut self, all: &BTreeMap<u64, Open>) -> Option<ShareRequest> {
-        let first = self.queued.iter().find_map(|id| all.get(id))?;
-        let (mut joined, mut left, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
-        let mut batches = 0;
-        while joined.len() < JOINED_MAX
-            && batches < BATCHES_MAX
-            && left.len() < CONSIDERED_MAX
-            && let Some(id) = self.queued.pop_front()
-        {
-            let Some(Open { key, op, .. }) = all.get(&id) else { continue };
-            let is_next = key.group == first.key.group && seen.insert(key.partition);
-            if !is_next || discriminant(op) != discriminant(&first.op) {
-                left.push(id);
-                continue;
-            }
-            if let StateOp::Write(write) = op {
-                batches += write.batches.len();
-            }
-            self.sent.insert(key.partition, id);
-            joined.push((key.partition, op));
+/// Batches the first operation with later ones of its group and kind. None overtakes an earlier one of its partition.
+fn next_batch(
+    queued: &mut VecDeque<u64>,
+    all: &BTreeMap<u64, Open>,
+) -> Option<(Batch, PeerRequest)> {
+    let first = queued.iter().find_map(|id| all.get(id))?;
+    let (mut joined, mut left, mut seen) = (Vec::new(), Vec::new(), BTreeSet::new());
+    let (mut sent, mut batches) = (Batch::new(), 0);
+    while joined.len() < JOINED_MAX
+        && batches < BATCHES_MAX
+        && left.len() < CONSIDERED_MAX
+        && let Some(id) = queued.pop_front()
+    {
+        let Some(Open { key, op, .. }) = all.get(&id) else { continue };
+        let is_next = key.group == first.key.group && seen.insert(key.partition);
+        if !is_next || discriminant(op) != discriminant(&first.op) {
+            left.push(id);
+            continue;
         }
-        left.into_iter().rev().for_each(|id| self.queued.push_front(id));
-        joined.sort_unstable_by_key(|(partition, _)| *partition);
-        Some(wire::request(&first.key.group, &first.op, &joined))
+        if let StateOp::Write(write) = op {
+            batches += write.batches.len();
+        }
+        sent.insert(key.partition, id);
+        joined.push((key.partition, op));
     }
+    left.into_iter().rev().for_each(|id| queued.push_front(id));
+    joined.sort_unstable_by_key(|(partition, _)| *partition);
+    Some((sent, wire::request(&first.key.group, &first.op, &joined)))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use headwater_types::{LeaderEpoch, PartitionIndex, Uuid};
+    use crate::peers::PeerConnection;
+    use headwater_types::{BrokerId, LeaderEpoch, PartitionIndex, Uuid};
 
-    const LANE: LaneId = (BrokerId(2), 0);
+    const KEY: ConnectionKey = (BrokerId(2), PeerConnection::ShareState(0));
     const READ: StateOp = StateOp::Read(LeaderEpoch(0));
 
     fn add(queue: &mut Queue, group: &str, partition: i32, op: StateOp) {
@@ -226,13 +221,13 @@ mod tests {
         add(&mut queue, "a", 2, READ);
         add(&mut queue, "a", 0, READ);
         for id in queue.take_ready(0) {
-            queue.enter_lane(LANE, id);
+            queue.enqueue(KEY, id);
         }
         for expected in [&[1, 5][..], &[2], &[3], &[6, 4]] {
-            let (_, number, _) = queue.take_requests().remove(0);
+            let (id, _) = queue.take_requests().remove(0);
             assert!(queue.take_requests().is_empty(), "one request is in flight");
-            assert!(queue.take_sent(LANE, number + 1).is_empty());
-            assert_eq!(queue.take_sent(LANE, number).into_values().collect::<Vec<_>>(), expected);
+            assert!(queue.take_sent(RequestId { number: id.number + 1, ..id }).is_empty());
+            assert_eq!(queue.take_sent(id).into_values().collect::<Vec<_>>(), expected);
         }
         assert!(queue.take_requests().is_empty());
     }

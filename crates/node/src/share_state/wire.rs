@@ -1,6 +1,6 @@
 //! Operations on states and their results, as the five APIs of a share coordinator carry them.
 
-use super::peers::{ShareRequest, ShareResponse};
+use crate::peers::{PeerRequest, PeerResponse};
 use headwater_protocol::Request;
 use headwater_protocol::extension::share::{
     add_fence, find_fence, is_marked_as_first, mark_as_first,
@@ -36,25 +36,46 @@ pub(super) fn request(
     group: &str,
     kind: &StateOp,
     ops: &[(TopicPartition, &StateOp)],
-) -> ShareRequest {
+) -> PeerRequest {
     match kind {
-        StateOp::Initialize { .. } => ShareRequest::Initialize(StateApi::of_ops(group, ops)),
-        StateOp::Read(_) => ShareRequest::Read(StateApi::of_ops(group, ops)),
-        StateOp::Write(_) => ShareRequest::Write(StateApi::of_ops(group, ops)),
-        StateOp::Delete { .. } => ShareRequest::Delete(StateApi::of_ops(group, ops)),
-        StateOp::Summary => ShareRequest::Summary(StateApi::of_ops(group, ops)),
+        StateOp::Initialize { .. } => {
+            PeerRequest::InitializeShareGroupState(StateApi::of_ops(group, ops))
+        }
+        StateOp::Read(_) => PeerRequest::ReadShareGroupState(StateApi::of_ops(group, ops)),
+        StateOp::Write(_) => PeerRequest::WriteShareGroupState(StateApi::of_ops(group, ops)),
+        StateOp::Delete { .. } => PeerRequest::DeleteShareGroupState(StateApi::of_ops(group, ops)),
+        StateOp::Summary => PeerRequest::ReadShareGroupStateSummary(StateApi::of_ops(group, ops)),
     }
 }
 
 /// The results in a share coordinator's response.
-pub(super) fn results(response: &ShareResponse) -> Vec<(TopicPartition, StateResult)> {
+pub(super) fn results(response: &PeerResponse) -> Vec<(TopicPartition, StateResult)> {
     match response {
-        ShareResponse::Initialize(it) => initialize::InitializeShareGroupStateRequest::results(it),
-        ShareResponse::Read(it) => read::ReadShareGroupStateRequest::results(it),
-        ShareResponse::Write(it) => write::WriteShareGroupStateRequest::results(it),
-        ShareResponse::Delete(it) => delete::DeleteShareGroupStateRequest::results(it),
-        ShareResponse::Summary(it) => summary::ReadShareGroupStateSummaryRequest::results(it),
-        ShareResponse::Progress(_) | ShareResponse::Produce(_) => Vec::new(),
+        PeerResponse::InitializeShareGroupState(it) => {
+            initialize::InitializeShareGroupStateRequest::results(it)
+        }
+        PeerResponse::ReadShareGroupState(it) => read::ReadShareGroupStateRequest::results(it),
+        PeerResponse::WriteShareGroupState(it) => write::WriteShareGroupStateRequest::results(it),
+        PeerResponse::DeleteShareGroupState(it) => {
+            delete::DeleteShareGroupStateRequest::results(it)
+        }
+        PeerResponse::ReadShareGroupStateSummary(it) => {
+            summary::ReadShareGroupStateSummaryRequest::results(it)
+        }
+        _ => Vec::new(),
+    }
+}
+
+impl PeerResponse {
+    /// Whether a request of share groups has failed because its sender lacks CLUSTER_ACTION.
+    pub fn denies_share_request(&self) -> bool {
+        let denied = ErrorCode::ClusterAuthorizationFailed;
+        match self {
+            Self::DescribeShareGroupOffsets(response) => {
+                response.groups.iter().any(|group| group.error_code == denied.code())
+            }
+            _ => results(self).iter().any(|(_, result)| *result == Err(denied)),
+        }
     }
 }
 

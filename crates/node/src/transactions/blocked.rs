@@ -3,10 +3,10 @@
 //! A log knows only the producer id. So the leader asks all coordinators for the transactional id before it warns.
 
 use super::ANSWER_BYTES_MAX;
-use crate::ask::{Ask, PeerConnection, PeerRequest};
 use crate::facts::{Fact, Facts, Replica};
 use crate::node::{Node, View};
-use crate::outbox::{Effect, Outbox};
+use crate::outbox::Outbox;
+use crate::peers::{OutboundRequest, PeerConnection, PeerRequest, RequestId};
 use headwater_protocol::messages::list_transactions::{
     ListTransactionsRequest, ListTransactionsResponse,
 };
@@ -89,14 +89,13 @@ impl BlockedPartitions {
                 producer_id_filters: unnamed.clone(),
                 ..Default::default()
             };
-            out.push(Effect::Ask(Box::new(Ask {
-                broker: other.id,
-                connection: PeerConnection::TransactionalIds,
-                number: now.monotonic_ms,
+            let connection = PeerConnection::TransactionalIds;
+            out.send(OutboundRequest {
+                id: RequestId { broker: other.id, connection, number: now.monotonic_ms },
                 timeout_ms: LOOK_EVERY_MS,
-                answer_bytes_max: ANSWER_BYTES_MAX,
-                request: PeerRequest::ListTransactions(request),
-            })));
+                response_bytes_max: ANSWER_BYTES_MAX,
+                body: PeerRequest::ListTransactions(request),
+            });
         }
     }
 

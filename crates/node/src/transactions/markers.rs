@@ -4,14 +4,14 @@
 //! meanwhile. Nothing here is durable: a new coordinator requests the markers again.
 
 use super::ANSWER_BYTES_MAX;
-use crate::ask::{Ask, PeerConnection, PeerRequest};
 use crate::coordinators::{Hosted, OFFSETS_TOPIC};
 use crate::error::code_of;
 use crate::facts::Fact;
 use crate::mirrors::read_only;
 use crate::node::{Node, View};
-use crate::outbox::{Effect, Outbox};
+use crate::outbox::Outbox;
 use crate::partition::{Partition, Promise};
+use crate::peers::{InFlight, OutboundRequest, PeerConnection, PeerRequest, RequestId};
 use crate::shell::Due;
 use headwater_log::TransactionEnd;
 use headwater_protocol::messages::write_txn_markers::{
@@ -80,9 +80,7 @@ pub(crate) struct MarkerQueue {
 struct State {
     /// By producer id, because a response identifies a marker by nothing else.
     jobs: BTreeMap<ProducerId, Job>,
-    /// The number of the request in flight to each broker.
-    flights: BTreeMap<BrokerId, u64>,
-    last_number: u64,
+    in_flight: InFlight<()>,
     /// When the next retry is scheduled.
     retry_ms: Option<u64>,
 }
@@ -111,8 +109,8 @@ struct Job {
 enum Stage {
     /// The marker is to be written, but not before this time.
     Due(u64),
-    /// The marker was sent to a broker in the request with this number.
-    Sent(BrokerId, u64),
+    /// The marker is in the request in flight to this broker.
+    Sent(BrokerId),
     /// The marker was appended to a local log.
     Written(Arc<Partition>, Promise),
 }
@@ -129,7 +127,7 @@ impl MarkerQueue {
         let added = &mut *self.added.lock();
         // One round handles all the jobs that were added together.
         if added.is_empty() {
-            out.push(Effect::schedule(Due::Markers, None));
+            out.schedule(Due::Markers, None);
         }
         added.push(Job {
             coordinator,
@@ -154,56 +152,43 @@ impl MarkerQueue {
         drop(state);
         std::sync::atomic::fence(Ordering::SeqCst);
         if self.is_wanted.load(Ordering::SeqCst) {
-            out.push(Effect::schedule(Due::Markers, None));
+            out.schedule(Due::Markers, None);
         }
     }
 
     /// The leadership of partitions may have changed, so a marker that was sent may be for another broker now.
     pub fn review(&self, out: &mut Outbox) {
         if self.has_flights.load(Ordering::SeqCst) {
-            out.push(Effect::schedule(Due::Markers, None));
+            out.schedule(Due::Markers, None);
         }
     }
 
     fn advance_all(&self, state: &mut State, node: &Node, now: Now, out: &mut Outbox) {
-        let State { jobs, flights, last_number, retry_ms } = state;
+        let State { jobs, in_flight, retry_ms } = state;
         let added = std::mem::take(&mut *self.added.lock());
         jobs.extend(added.into_iter().map(|job| (job.decision.producer.id, job)));
         // Read the view after taking the jobs, so that it has each topic that they name.
         let view = &node.view();
-        let mut round = Round {
-            node,
-            view,
-            now,
-            out,
-            flights,
-            last_number,
-            requests: BTreeMap::new(),
-            retry_ms: None,
-        };
+        let mut round =
+            Round { node, view, now, out, in_flight, requests: BTreeMap::new(), retry_ms: None };
         jobs.retain(|_, job| round.advance(job));
         let Round { requests, retry_ms: next_ms, .. } = round;
         let leaderless = jobs.values().map(|job| job.leaderless).sum();
         node.transaction_counters.leaderless_markers.store(leaderless, Ordering::Relaxed);
-        for (broker, Outgoing { number, markers, .. }) in requests {
-            flights.insert(broker, number);
-            out.push(Effect::Ask(Box::new(Ask {
-                broker,
-                connection: PeerConnection::Markers,
-                number,
+        for (broker, Outgoing { markers, .. }) in requests {
+            let request = WriteTxnMarkersRequest { markers, ..Default::default() };
+            out.send(OutboundRequest {
+                id: in_flight.start((broker, PeerConnection::Markers), ()),
                 timeout_ms: ANSWER_MAX_MS,
-                answer_bytes_max: ANSWER_BYTES_MAX,
-                request: PeerRequest::WriteTxnMarkers(WriteTxnMarkersRequest {
-                    markers,
-                    ..Default::default()
-                }),
-            })));
+                response_bytes_max: ANSWER_BYTES_MAX,
+                body: PeerRequest::WriteTxnMarkers(request),
+            });
         }
-        self.has_flights.store(!flights.is_empty(), Ordering::SeqCst);
+        self.has_flights.store(!in_flight.is_empty(), Ordering::SeqCst);
         retry_ms.take_if(|at_ms| *at_ms <= now.monotonic_ms);
         if next_ms.is_some_and(|next_ms| retry_ms.is_none_or(|at_ms| at_ms > next_ms)) {
             *retry_ms = next_ms;
-            out.push(Effect::schedule(Due::Markers, next_ms));
+            out.schedule(Due::Markers, next_ms);
         }
     }
 
@@ -211,17 +196,16 @@ impl MarkerQueue {
     pub fn answered(
         &self,
         node: &Node,
-        (broker, number): (BrokerId, u64),
+        id: RequestId,
         response: Option<WriteTxnMarkersResponse>,
         now: Now,
         out: &mut Outbox,
     ) {
-        out.push(Effect::schedule(Due::Markers, None));
-        let State { jobs, flights, .. } = &mut *self.state.lock();
-        if flights.get(&broker) != Some(&number) {
+        out.schedule(Due::Markers, None);
+        let State { jobs, in_flight, .. } = &mut *self.state.lock();
+        if in_flight.complete(id).is_none() {
             return;
         }
-        flights.remove(&broker);
         let mut errors = BTreeMap::new();
         for marker in response.unwrap_or_default().markers {
             for topic in marker.topics {
@@ -239,7 +223,7 @@ impl MarkerQueue {
             let sent = job
                 .left
                 .iter()
-                .filter(|(_, stage)| matches!(stage, Stage::Sent(_, own) if *own == number));
+                .filter(|(_, stage)| matches!(stage, Stage::Sent(to) if *to == id.broker));
             for key in sent.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
                 let error = errors.get(&(producer.0, key.clone())).copied();
                 job.settle(node, key, error.unwrap_or(ErrorCode::NetworkException), now);
@@ -295,16 +279,15 @@ struct Round<'a> {
     view: &'a View,
     now: Now,
     out: &'a mut Outbox,
-    flights: &'a BTreeMap<BrokerId, u64>,
-    last_number: &'a mut u64,
+    in_flight: &'a InFlight<()>,
     requests: BTreeMap<BrokerId, Outgoing>,
     /// The time of the earliest retry.
     retry_ms: Option<u64>,
 }
 
 /// The next request to one broker.
+#[derive(Default)]
 struct Outgoing {
-    number: u64,
     markers: Vec<WritableTxnMarker>,
     partitions: usize,
 }
@@ -384,15 +367,13 @@ impl Round<'_> {
                 return partition.watch_marker(*promise).map_err(|error| code_of(&error));
             }
             // A broker that has lost the leadership may never answer.
-            Stage::Sent(broker, _) if leader == Some(*broker) => return Ok(false),
+            Stage::Sent(broker) if leader == Some(*broker) => return Ok(false),
             Stage::Due(at_ms) if *at_ms > self.now.monotonic_ms => return Ok(false),
             Stage::Sent(..) | Stage::Due(_) => {}
         }
         let leader = leader.ok_or(ErrorCode::LeaderNotAvailable)?;
         if leader != self.node.me() {
-            *stage = self
-                .send(leader, key, end)
-                .map_or(Stage::Due(0), |number| Stage::Sent(leader, number));
+            *stage = self.send(leader, key, end).unwrap_or(Stage::Due(0));
             return Ok(false);
         }
         let partition = self.view.partition(topic, key.1).ok_or(ErrorCode::NotLeaderOrFollower)?;
@@ -404,21 +385,18 @@ impl Round<'_> {
         partition.watch_marker(promise).map_err(|error| code_of(&error))
     }
 
-    /// Adds a marker to the next request to a broker, and returns the number of that request. `None` if the marker must
+    /// Adds a marker to the next request to a broker, and returns the marker's new stage. `None` if the marker must
     /// wait for a response from that broker.
     fn send(
         &mut self,
         broker: BrokerId,
         (topic, index): &(Str, i32),
         end: TransactionEnd,
-    ) -> Option<u64> {
-        if self.flights.contains_key(&broker) {
+    ) -> Option<Stage> {
+        if self.in_flight.is_busy((broker, PeerConnection::Markers)) {
             return None;
         }
-        let request = self.requests.entry(broker).or_insert_with(|| {
-            *self.last_number += 1;
-            Outgoing { number: *self.last_number, markers: Vec::new(), partitions: 0 }
-        });
+        let request = self.requests.entry(broker).or_default();
         if request.partitions == SENT_AT_ONCE {
             return None;
         }
@@ -439,6 +417,6 @@ impl Round<'_> {
             topics.push(WritableTxnMarkerTopic { name: topic.clone(), ..Default::default() });
         }
         topics.last_mut()?.partition_indexes.push(*index);
-        Some(request.number)
+        Some(Stage::Sent(broker))
     }
 }

@@ -5,10 +5,10 @@
 
 use super::ANSWER_BYTES_MAX;
 use super::ask::{outcome_of, send_each, wait};
-use crate::ask::{Ask, PeerConnection, PeerRequest};
 use crate::call::{Answer, Call};
 use crate::coordinators::{TRANSACTIONS_TOPIC, leader_of, partition_in};
-use crate::outbox::{Effect, Outbox, Wake};
+use crate::outbox::{Outbox, Wake};
+use crate::peers::{InFlight, OutboundRequest, PeerConnection, PeerRequest, RequestId};
 use headwater_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnRequest, AddPartitionsToTxnResponse, AddPartitionsToTxnResult,
     AddPartitionsToTxnTopic, AddPartitionsToTxnTransaction,
@@ -172,35 +172,30 @@ impl Question {
     fn answer(self, error: ErrorCode, out: &mut Outbox) {
         let changed = headwater_transaction::Answer::Changed(self.producer);
         let outcome = (error == ErrorCode::None).then_some(changed).ok_or(error);
-        out.push(Effect::Wake(
-            self.ticket,
-            Wake::Transaction(Box::new(Response { id: self.id, outcome })),
-        ));
+        out.resume(self.ticket, Wake::Transaction(Box::new(Response { id: self.id, outcome })));
     }
 }
 
 /// The pending verifications for other brokers.
 #[derive(Default)]
-pub(crate) struct Verifications(Mutex<BTreeMap<BrokerId, Lane>>);
+pub(crate) struct Verifications(Mutex<State>);
 
 #[derive(Default)]
-struct Lane {
-    queued: VecDeque<Question>,
-    /// The verifications in the request in flight. A response identifies them only by transactional id.
-    asked: BTreeMap<Str, Question>,
-    /// The number of the request in flight.
-    number: u64,
+struct State {
+    queued: BTreeMap<BrokerId, VecDeque<Question>>,
+    /// The verifications of each request. A response identifies them only by transactional id.
+    in_flight: InFlight<BTreeMap<Str, Question>>,
 }
 
 impl Verifications {
     /// Returns false if too many verifications are queued.
     fn queue(&self, broker: BrokerId, question: Question, now: Now, out: &mut Outbox) -> bool {
-        let mut lanes = self.0.lock();
-        let lane = lanes.entry(broker).or_default();
-        let has_room = lane.queued.len() < QUEUED_MAX;
+        let mut state = self.0.lock();
+        let queued = state.queued.entry(broker).or_default();
+        let has_room = queued.len() < QUEUED_MAX;
         if has_room {
-            lane.queued.push_back(question);
-            lane.send(broker, now, out);
+            queued.push_back(question);
+            state.send(broker, now, out);
         }
         has_room
     }
@@ -208,28 +203,25 @@ impl Verifications {
     /// Another broker has answered. `None` if it cannot be reached.
     pub fn answered(
         &self,
-        broker: BrokerId,
-        number: u64,
+        id: RequestId,
         response: Option<AddPartitionsToTxnResponse>,
         now: Now,
         out: &mut Outbox,
     ) {
-        let mut lanes = self.0.lock();
-        let Some(lane) = lanes.get_mut(&broker).filter(|lane| lane.number == number) else {
-            return;
-        };
+        let mut state = self.0.lock();
+        let Some(mut sent) = state.in_flight.complete(id) else { return };
         let response = response.unwrap_or_default();
         for result in &response.results_by_transaction {
-            if let Some(question) = lane.asked.remove(&result.transactional_id) {
+            if let Some(question) = sent.remove(&result.transactional_id) {
                 question.answer(error_of(result), out);
             }
         }
         let error =
             ErrorCode::from_code(response.error_code).filter(|error| *error != ErrorCode::None);
-        for question in std::mem::take(&mut lane.asked).into_values() {
+        for question in sent.into_values() {
             question.answer(error.unwrap_or(ErrorCode::CoordinatorNotAvailable), out);
         }
-        lane.send(broker, now, out);
+        state.send(id.broker, now, out);
     }
 }
 
@@ -243,37 +235,34 @@ fn error_of(result: &AddPartitionsToTxnResult) -> ErrorCode {
     errors.max_by_key(weight).unwrap_or(ErrorCode::CoordinatorNotAvailable)
 }
 
-impl Lane {
+impl State {
     /// Sends the queued verifications, unless a request is in flight.
     fn send(&mut self, broker: BrokerId, now: Now, out: &mut Outbox) {
-        if !self.asked.is_empty() {
+        let key = (broker, PeerConnection::Verifications);
+        if self.in_flight.is_busy(key) {
             return;
         }
-        for question in std::mem::take(&mut self.queued) {
+        let (queued, mut batch) = (self.queued.entry(broker).or_default(), BTreeMap::new());
+        for question in std::mem::take(queued) {
             if question.until_ms <= now.monotonic_ms {
                 continue;
             }
-            if self.asked.len() == ASKED_AT_ONCE || self.asked.contains_key(&question.id) {
-                self.queued.push_back(question);
+            if batch.len() == ASKED_AT_ONCE || batch.contains_key(&question.id) {
+                queued.push_back(question);
             } else {
-                self.asked.insert(question.id.clone(), question);
+                batch.insert(question.id.clone(), question);
             }
         }
-        if self.asked.is_empty() {
+        if batch.is_empty() {
             return;
         }
-        self.number += 1;
-        let transactions = self.asked.values().map(Question::to_request).collect();
-        out.push(Effect::Ask(Box::new(Ask {
-            broker,
-            connection: PeerConnection::Verifications,
-            number: self.number,
+        let transactions = batch.values().map(Question::to_request).collect();
+        let request = AddPartitionsToTxnRequest { transactions, ..Default::default() };
+        out.send(OutboundRequest {
+            id: self.in_flight.start(key, batch),
             timeout_ms: WAIT_MAX_MS,
-            answer_bytes_max: ANSWER_BYTES_MAX,
-            request: PeerRequest::AddPartitionsToTxn(AddPartitionsToTxnRequest {
-                transactions,
-                ..Default::default()
-            }),
-        })));
+            response_bytes_max: ANSWER_BYTES_MAX,
+            body: PeerRequest::AddPartitionsToTxn(request),
+        });
     }
 }

@@ -53,7 +53,7 @@ fn probed(
     let (node, mut out) = (Arc::clone(&broker.node), Outbox::new());
     let probe = node.mirror_board().take_probes().pop().expect("a probe");
     node.mirror_board().probed(probe.ticket, outcome, &mut out);
-    out.deliver(broker);
+    out.deliver_to(broker);
     broker.pass(0);
     (probe, broker.answer::<MirrorRequest>(0).expect("an answer"))
 }

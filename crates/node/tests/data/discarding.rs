@@ -16,10 +16,11 @@ use headwater_metadata::command::{
 use headwater_metadata::image::{Image, ImageBuilder, PartitionImage, delta};
 use headwater_metadata::limits::RECOVERY_EPOCH_JUMP;
 use headwater_metadata::record::{Kind, MetadataRecord};
+use headwater_node::internal::PeerConnection;
 use headwater_node::replica_fetch::{
     removed_markers, set_damaged, set_refuses_cut, set_removed_markers,
 };
-use headwater_node::{DiscardReason, Fact, Outbox, PeerConnection};
+use headwater_node::{DiscardReason, Fact, Outbox};
 use headwater_protocol::messages::fetch::{EpochEndOffset, PartitionData};
 use headwater_protocol::messages::offset_for_leader_epoch::{
     OffsetForLeaderEpochRequest, OffsetForLeaderPartition, OffsetForLeaderTopic,
@@ -136,7 +137,7 @@ fn a_replica_that_comes_back_before_its_removal_keeps_its_log() {
 fn a_replica_that_was_assigned_away_while_its_broker_was_down_is_removed() {
     let mut broker = follower();
     copy(&mut broker, 0..1);
-    broker.commit(&reassignment(&[LEADER])).expect("decided");
+    broker.commit(reassignment(&[LEADER])).expect("decided");
     broker.kill_and_restart();
     ticks(&mut broker);
     assert_eq!(discards(&broker), [DiscardReason::Reassigned]);
@@ -159,7 +160,7 @@ fn restart_with_recovered_metadata(broker: &mut Broker) {
 fn a_replica_that_recovered_metadata_does_not_assign_is_kept_and_listed() {
     let mut broker = follower();
     copy(&mut broker, 0..1);
-    broker.commit(&reassignment(&[LEADER])).expect("decided");
+    broker.commit(reassignment(&[LEADER])).expect("decided");
     restart_with_recovered_metadata(&mut broker);
     for _ in 0..2 {
         broker.node.keep_house(broker.now, &mut Outbox::new());
@@ -171,7 +172,7 @@ fn a_replica_that_recovered_metadata_does_not_assign_is_kept_and_listed() {
 /// Has the controller delete topic `t`. The node does not learn of that.
 fn delete_unheard(broker: &mut Broker) {
     let topics = vec![TopicRef::Name("t".to_owned())];
-    broker.commit(&Command::DeleteTopics(DeleteTopics { topics })).expect("decided");
+    broker.commit(Command::DeleteTopics(DeleteTopics { topics })).expect("decided");
 }
 
 /// Replaces the image by one that is loaded from some records of its snapshot.
@@ -189,7 +190,7 @@ fn keep_house_for_long(broker: &mut Broker) {
         ticks(broker);
         let mut out = Outbox::new();
         broker.node.keep_house(broker.now, &mut out);
-        out.deliver(broker);
+        out.deliver_to(broker);
         broker.pass(60_000);
     }
 }
@@ -244,7 +245,7 @@ fn a_topic_that_was_deleted_while_its_broker_was_down_is_removed() {
     assert_eq!(folders(&broker), ["0"]);
     let mut out = Outbox::new();
     broker.node.apply_image(Arc::new(broker.image.clone()), &delta(&own, &broker.image), &mut out);
-    out.deliver(&mut broker);
+    out.deliver_to(&mut broker);
     keep_house_for_long(&mut broker);
     assert_eq!(folders(&broker), [""; 0]);
 }

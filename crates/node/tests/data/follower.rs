@@ -3,7 +3,8 @@
 use super::{batch, create_on};
 use crate::support::{Broker, ME, Options};
 use headwater_metadata::command::Command;
-use headwater_node::{Ask, Fact, Partition, PeerConnection};
+use headwater_node::internal::{OutboundRequest, PeerConnection};
+use headwater_node::{Fact, Partition};
 use headwater_protocol::messages::fetch::{
     EpochEndOffset, FetchPartition, FetchResponse, FetchableTopicResponse, PartitionData,
 };
@@ -40,20 +41,20 @@ pub(super) fn ends(broker: &Broker) -> (i64, i64) {
     (ends.log_end.0, ends.high_watermark.0)
 }
 
-pub(super) fn take(broker: &mut Broker, connection: PeerConnection) -> Ask {
-    let at = broker.asks.iter().position(|ask| ask.connection == connection);
+pub(super) fn take(broker: &mut Broker, connection: PeerConnection) -> OutboundRequest {
+    let at = broker.asks.iter().position(|ask| ask.id.connection == connection);
     broker.asks.remove(at.expect("the follower has asked"))
 }
 
-fn fetch_of(ask: &Ask) -> &headwater_protocol::messages::fetch::FetchRequest {
-    let request = match &ask.request {
-        headwater_node::PeerRequest::Fetch(request) => Some(request),
+fn fetch_of(ask: &OutboundRequest) -> &headwater_protocol::messages::fetch::FetchRequest {
+    let request = match &ask.body {
+        headwater_node::internal::PeerRequest::Fetch(request) => Some(request),
         _ => None,
     };
     request.expect("a fetch")
 }
 
-pub(super) fn asked(ask: &Ask) -> &FetchPartition {
+pub(super) fn asked(ask: &OutboundRequest) -> &FetchPartition {
     &fetch_of(ask).topics[0].partitions[0]
 }
 
@@ -74,7 +75,7 @@ pub(super) fn quiet() -> PartitionData {
     PartitionData { high_watermark: 0, log_start_offset: 0, ..PartitionData::default() }
 }
 
-pub(super) fn answer(broker: &mut Broker, ask: &Ask, data: PartitionData) {
+pub(super) fn answer(broker: &mut Broker, ask: &OutboundRequest, data: PartitionData) {
     let topic = FetchableTopicResponse {
         topic_id: fetch_of(ask).topics[0].topic_id,
         partitions: vec![data],
@@ -88,7 +89,7 @@ pub(super) fn answer(broker: &mut Broker, ask: &Ask, data: PartitionData) {
 fn a_follower_appends_what_the_leader_sends() {
     let mut broker = follower();
     let first = take(&mut broker, PeerConnection::Records);
-    assert_eq!((first.broker, asked(&first).fetch_offset), (LEADER, 0));
+    assert_eq!((first.id.broker, asked(&first).fetch_offset), (LEADER, 0));
     assert_eq!(asked(&first).last_fetched_epoch, -1, "the log is empty");
     let data = records(placed(&broker, "a", 0, 0), 0);
     answer(&mut broker, &first, data);
@@ -110,7 +111,7 @@ fn a_follower_truncates_to_where_the_logs_diverge() {
         let ask = take(&mut broker, PeerConnection::Records);
         let data = records(placed(&broker, "a", offset, 0), 1);
         answer(&mut broker, &ask, data);
-        broker.asks.retain(|ask| ask.connection == PeerConnection::Records);
+        broker.asks.retain(|ask| ask.id.connection == PeerConnection::Records);
     }
     assert_eq!(ends(&broker), (3, 1));
     let ask = take(&mut broker, PeerConnection::Records);
@@ -245,7 +246,7 @@ fn a_follower_resends_an_idle_partition_only_if_a_response_is_lost() {
     let mut broker = follower();
     let first = take(&mut broker, PeerConnection::Records);
     broker.answered(&first, Ok(FetchResponse { session_id: 5, ..FetchResponse::default() }));
-    let session = |ask: &Ask| {
+    let session = |ask: &OutboundRequest| {
         let request = fetch_of(ask);
         (request.session_id, request.session_epoch, request.topics.len())
     };

@@ -10,6 +10,7 @@ mod cleaning;
 mod closing;
 mod cold;
 mod commit_delay;
+mod compat;
 mod damage;
 mod discarding;
 mod durability;

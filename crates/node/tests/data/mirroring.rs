@@ -100,7 +100,7 @@ fn position(broker: &mut Broker) -> MirrorPosition {
     let mut out = Outbox::new();
     // The first call may only begin to open the log.
     partition(broker).mirror_position(broker.now, &mut out);
-    out.deliver(broker);
+    out.deliver_to(broker);
     partition(broker).mirror_position(broker.now, &mut Outbox::new()).expect("it leads a copy")
 }
 
@@ -140,7 +140,7 @@ pub(super) fn answer(batches: &[Bytes]) -> MirrorFetched {
 pub(super) fn copy(broker: &mut Broker, fetched: MirrorFetched) -> Result<i64, MirrorError> {
     let (at, mut out) = (position(broker), Outbox::new());
     let outcome = partition(broker).append_mirrored(&at, fetched, broker.now, &mut out);
-    out.deliver(broker);
+    out.deliver_to(broker);
     broker.pass(0);
     outcome.map(|next| next.log_end.0)
 }

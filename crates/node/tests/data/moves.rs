@@ -617,7 +617,7 @@ fn beside(broker: &Broker) -> i32 {
 fn a_followers_future_replica_is_truncated_with_it() {
     use super::follower::{LEADER, answer, placed, quiet, records, take};
     use headwater_metadata::command::Command;
-    use headwater_node::PeerConnection::Records;
+    use headwater_node::internal::PeerConnection::Records;
     let mut broker = Broker::start_with(Options { folders: 2, ..Options::default() });
     for id in [2, 3] {
         broker.register(BrokerId(id.into()), vec![headwater_types::Uuid([200 + id; 16])]);

@@ -1,12 +1,13 @@
 //! The share coordinator's topic and APIs, and the persister's requests to another broker.
 
 use super::busy::small;
+use super::compat::RELEASED_WAYS;
 use super::transactions::code;
 use super::{create, create_on};
 use crate::support::{Broker, ME};
 use headwater_metadata::command::Command;
-use headwater_node::internal::{ShareAsk, ShareRequest, ShareResponse};
-use headwater_node::{Fact, Outbox};
+use headwater_node::internal::{OutboundRequest, PeerRequest, PeerResponse};
+use headwater_node::{Due, Fact, Outbox};
 use headwater_protocol::extension::share::find_fence;
 use headwater_protocol::messages::find_coordinator::FindCoordinatorRequest;
 use headwater_protocol::messages::update_features::{FeatureUpdateKey, UpdateFeaturesRequest};
@@ -129,19 +130,19 @@ fn reset_outcome(broker: &mut Broker) -> Option<ErrorCode> {
 }
 
 /// Takes the only request in flight, and checks its partitions.
-fn sent(broker: &mut Broker, partitions: &[i32]) -> ShareAsk {
-    assert_eq!(broker.share_asks.len(), 1, "{:?}", broker.share_asks);
-    let ask = broker.share_asks.remove(0);
-    let named = match &ask.request {
-        ShareRequest::Initialize(request) => request.topics[0].partitions.as_slice(),
+fn sent(broker: &mut Broker, partitions: &[i32]) -> OutboundRequest {
+    assert_eq!(broker.asks.len(), 1, "{:?}", broker.asks);
+    let ask = broker.asks.remove(0);
+    let named = match &ask.body {
+        PeerRequest::InitializeShareGroupState(request) => request.topics[0].partitions.as_slice(),
         _ => &[],
     };
     let named: Vec<_> = named.iter().map(|one| one.partition).collect();
-    assert_eq!((ask.broker, named.as_slice()), (BrokerId(2), partitions), "{ask:?}");
+    assert_eq!((ask.id.broker, named.as_slice()), (BrokerId(2), partitions), "{ask:?}");
     ask
 }
 
-fn initialized(topic_id: TopicId, outcomes: &[(i32, ErrorCode)]) -> ShareResponse {
+fn initialized(topic_id: TopicId, outcomes: &[(i32, ErrorCode)]) -> PeerResponse {
     let partitions = outcomes.iter().map(|&(partition, error)| initialize::PartitionResult {
         partition,
         error_code: error.code(),
@@ -150,7 +151,7 @@ fn initialized(topic_id: TopicId, outcomes: &[(i32, ErrorCode)]) -> ShareRespons
     let partitions = partitions.collect();
     let results =
         vec![initialize::InitializeStateResult { topic_id, partitions, ..Default::default() }];
-    ShareResponse::Initialize(initialize::InitializeShareGroupStateResponse {
+    PeerResponse::InitializeShareGroupState(initialize::InitializeShareGroupStateResponse {
         results,
         ..Default::default()
     })
@@ -258,7 +259,7 @@ fn a_record_that_cannot_be_decoded_stops_its_partition_and_is_not_pruned() {
 fn a_request_of_another_broker_is_never_forwarded() {
     let (mut broker, id) = with_remote_coordinator();
     assert_eq!(initialize(&mut broker, id, &[0]), [ErrorCode::NotCoordinator]);
-    assert!(broker.share_asks.is_empty());
+    assert!(broker.asks.is_empty());
 }
 
 #[test]
@@ -266,16 +267,39 @@ fn the_persister_batches_operations_and_retries_only_the_failed_ones() {
     let (mut broker, id) = with_remote_coordinator();
     send_reset(&mut broker);
     let ask = sent(&mut broker, &[0, 1]);
-    broker.share_answered(&ask, Err("unreachable".to_owned()));
-    assert!(broker.share_asks.is_empty(), "it pauses");
+    broker.peer_responds(&ask, Err("unreachable".to_owned()));
+    assert!(broker.asks.is_empty(), "it pauses");
     broker.pass(20);
     let ask = sent(&mut broker, &[0, 1]);
-    broker.share_answered(&ask, Ok(initialized(id, &[(1, OK), (0, ErrorCode::NotCoordinator)])));
+    broker.peer_responds(&ask, Ok(initialized(id, &[(1, OK), (0, ErrorCode::NotCoordinator)])));
     broker.pass(40);
     let ask = sent(&mut broker, &[0]);
     assert_eq!(reset_outcome(&mut broker), None);
-    broker.share_answered(&ask, Ok(initialized(id, &[(0, OK)])));
+    broker.peer_responds(&ask, Ok(initialized(id, &[(0, OK)])));
     assert_eq!(reset_outcome(&mut broker), Some(OK));
+}
+
+#[test]
+fn a_request_that_a_released_shell_cannot_send_fails_and_frees_its_connection() {
+    for take_effects in RELEASED_WAYS {
+        let (mut broker, _) = with_remote_coordinator();
+        send_reset(&mut broker);
+        let first = sent(&mut broker, &[0, 1]);
+        broker.peer_responds(&first, Err("unreachable".to_owned()));
+
+        // The first retry passes through the released types.
+        let mut out = Outbox::new();
+        broker.now.monotonic_ms += 20;
+        broker.node.run_due(Due::SharePersister, broker.now, &mut out);
+        let effects = take_effects(&mut out);
+        assert!(out.is_empty());
+        effects.into_iter().for_each(|effect| out.push(effect));
+        out.deliver_to(&mut broker);
+        assert!(broker.asks.is_empty());
+
+        broker.pass(40);
+        assert_eq!(sent(&mut broker, &[0, 1]).id.number, first.id.number + 2);
+    }
 }
 
 #[test]
@@ -284,9 +308,9 @@ fn each_change_has_a_greater_fence() {
     let reset = |broker: &mut Broker| {
         send_reset(broker);
         let ask = sent(broker, &[0, 1]);
-        broker.share_answered(&ask, Ok(initialized(id, &[(0, OK), (1, OK)])));
+        broker.peer_responds(&ask, Ok(initialized(id, &[(0, OK), (1, OK)])));
         assert_eq!(reset_outcome(broker), Some(OK));
-        let ShareRequest::Initialize(request) = ask.request else { return None };
+        let PeerRequest::InitializeShareGroupState(request) = ask.body else { return None };
         find_fence(&request.topics[0].partitions[0].unknown_tagged_fields)
     };
     let [first, second] = [reset(&mut broker), reset(&mut broker)].map(Option::unwrap);
@@ -307,8 +331,8 @@ fn operations_for_a_silent_coordinator_time_out_and_are_not_sent_later() {
         assert_eq!(reset_outcome(&mut broker), Some(ErrorCode::CoordinatorNotAvailable));
     }
     let ask = sent(&mut broker, &[0, 1]);
-    broker.share_answered(&ask, Ok(initialized(id, &[(0, OK), (1, OK)])));
-    assert!(broker.share_asks.is_empty());
+    broker.peer_responds(&ask, Ok(initialized(id, &[(0, OK), (1, OK)])));
+    assert!(broker.asks.is_empty());
 }
 
 #[test]
@@ -318,7 +342,7 @@ fn the_brokers_own_authorization_failure_is_not_passed_to_the_client() {
     let ask = sent(&mut broker, &[0, 1]);
     let denied = ErrorCode::ClusterAuthorizationFailed;
     let response = initialized(id, &[(0, denied), (1, denied)]);
-    assert!(response.is_denied());
-    broker.share_answered(&ask, Ok(response));
+    assert!(response.denies_share_request());
+    broker.peer_responds(&ask, Ok(response));
     assert_eq!(reset_outcome(&mut broker), Some(ErrorCode::CoordinatorNotAvailable));
 }

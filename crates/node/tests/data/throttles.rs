@@ -5,7 +5,7 @@ use super::follower::{LEADER, ends, follower_with, placed, records};
 use super::leader::{all, fetch, fetched, leader_with, send_record};
 use super::{partitions, values};
 use headwater_metadata::command::Command;
-use headwater_node::PeerConnection;
+use headwater_node::internal::PeerConnection;
 use headwater_protocol::messages::fetch::FetchRequest;
 use headwater_types::BrokerId;
 
@@ -47,7 +47,7 @@ fn a_follower_throttles_itself_only_while_it_catches_up() {
         }
         for _ in 0..50 {
             broker.pass(100);
-            if broker.asks.iter().any(|ask| ask.connection == PeerConnection::Records) {
+            if broker.asks.iter().any(|ask| ask.id.connection == PeerConnection::Records) {
                 let data = records(placed(&broker, "a", ends(&broker).0, 0), 1_000);
                 send(&mut broker, data);
             }

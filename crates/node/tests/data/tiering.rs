@@ -336,7 +336,7 @@ fn a_search_waits_until_the_log_has_dropped_deleted_records() {
         let (lead, mut out) = (lead(broker), headwater_node::Outbox::new());
         let manifest = Arc::clone(&manifest);
         partition(broker).tier_recorded(&lead, manifest, Offset(start), broker.now, &mut out);
-        out.deliver(broker);
+        out.deliver_to(broker);
         broker.pass(0);
     };
     step(&mut broker, 2);

@@ -2,9 +2,8 @@
 
 use super::{create, create_on, fetch_request, outcomes, partitions, produce_request};
 use crate::support::{Broker, ME, Options};
-use headwater_node::{
-    Ask, Fact, Outbox, PeerConnection, PeerRequest, PeerResponse, TRANSACTIONS_TOPIC,
-};
+use headwater_node::internal::{OutboundRequest, PeerConnection, PeerRequest, PeerResponse};
+use headwater_node::{Fact, Outbox, TRANSACTIONS_TOPIC};
 use headwater_protocol::messages::add_offsets_to_txn::AddOffsetsToTxnRequest;
 use headwater_protocol::messages::add_partitions_to_txn::{
     AddPartitionsToTxnPartitionResult, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
@@ -446,10 +445,10 @@ fn beside_another(coordinates: bool) -> Broker {
     broker
 }
 
-fn reply(broker: &mut Broker, ask: &Ask, answer: Result<PeerResponse, String>) {
+fn reply(broker: &mut Broker, ask: &OutboundRequest, answer: Result<PeerResponse, String>) {
     let mut out = Outbox::new();
-    broker.node.answered(ask, answer, broker.now, &mut out);
-    out.deliver(broker);
+    broker.node.handle_peer_response(ask.id, answer, broker.now, &mut out);
+    out.deliver_to(broker);
     broker.pass(0);
 }
 
@@ -488,7 +487,7 @@ fn later_batches_wait_behind_a_verification() {
     assert_eq!((produced(&mut broker), broker.asks.len(), broker.waiting_frames()), (None, 1, 1));
     let ask = broker.asks.remove(0);
     assert!(
-        matches!(&ask.request, PeerRequest::AddPartitionsToTxn(it) if it.transactions[0].verify_only)
+        matches!(&ask.body, PeerRequest::AddPartitionsToTxn(it) if it.transactions[0].verify_only)
     );
     reply(&mut broker, &ask, verdict(OK));
     assert_eq!([produced(&mut broker), produced(&mut broker)], [Some(OK); 2]);
@@ -564,7 +563,7 @@ fn a_marker_is_sent_again_until_its_leader_has_it() {
     ] {
         assert_eq!((state(&mut broker), broker.asks.len()), ("PrepareCommit".to_owned(), 1));
         let ask = broker.asks.remove(0);
-        assert_eq!((ask.broker, ask.connection), (BrokerId(2), PeerConnection::Markers));
+        assert_eq!((ask.id.broker, ask.id.connection), (BrokerId(2), PeerConnection::Markers));
         reply(&mut broker, &ask, answer);
         broker.pass(50);
     }
@@ -664,7 +663,7 @@ fn a_leader_asks_other_brokers_for_the_id_that_blocks_its_partition() {
     }
     let ask = super::follower::take(&mut broker, PeerConnection::TransactionalIds);
     assert!(
-        matches!(&ask.request, PeerRequest::ListTransactions(it) if it.producer_id_filters == [7])
+        matches!(&ask.body, PeerRequest::ListTransactions(it) if it.producer_id_filters == [7])
     );
     let listed =
         TransactionState { transactional_id: ID.into(), producer_id: 7, ..Default::default() };

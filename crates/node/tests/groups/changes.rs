@@ -50,7 +50,7 @@ fn a_topic_that_is_created_during_a_heartbeat_is_not_missed() {
     );
     assert_eq!((joined.error_code, joined.member_epoch), (0, 1));
 
-    let (_, news) = broker.commit(&creating("late", 1)).expect("the command is fine");
+    let (_, news) = broker.commit(creating("late", 1)).expect("the command is fine");
     let (image, delta) = news.expect("a topic is new");
     let (node, now) = (Arc::clone(&broker.node), broker.now);
     let meanwhile = move || {
@@ -103,7 +103,7 @@ fn a_coordinator_of_an_earlier_epoch_appends_nothing() {
     // The broker loses its partitions and leads them again, while the group decides on a new member.
     let old = broker.image.clone();
     for command in [Command::FenceBroker(ME), Command::UnfenceBroker(ME)] {
-        broker.commit(&command).expect("the command is fine");
+        broker.commit(command).expect("the command is fine");
     }
     let (delta, image) = (delta(&old, &broker.image), Arc::new(broker.image.clone()));
     let (node, (began, applying)) = (Arc::clone(&broker.node), mpsc::channel());
@@ -131,7 +131,7 @@ fn a_coordinator_of_an_earlier_epoch_appends_nothing() {
     };
     broker.send(1, &joining);
     let thread = applying.try_recv().expect("the group has resolved the pattern");
-    thread.join().expect("no bug").deliver(&mut broker);
+    thread.join().expect("no bug").deliver_to(&mut broker);
     broker.pass(0);
 
     assert_eq!(records_held(&broker), held);

@@ -10,16 +10,17 @@ use headwater_log::{Disk, Fate, FolderOptions, LogFolder, MemoryDisk, OperationK
 use headwater_metadata::command::{AlterPartition, InitializeCluster, RegisterBroker};
 use headwater_metadata::command::{Command, CommandError, CommandReply, DeleteTopics, TopicRef};
 use headwater_metadata::config::{ServerConfig, TableRules};
-use headwater_metadata::decide::{DecideContext, Policy, decide};
+use headwater_metadata::decide::{DecideContext, Policy};
 use headwater_metadata::image::{Delta, Endpoint, Image, Position, SecurityProtocol, delta};
+use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply, decide_open};
 use headwater_metadata::version::{SHARE_FEATURE, SHARE_LEVELS};
 use headwater_node::authorizer::{AllowAll, Authorizer};
-use headwater_node::internal::{Lookup, ShareAsk, ShareResponse};
+use headwater_node::internal::{Lookup, OutboundRequest, PeerResponse, Shell, Wake};
 use headwater_node::quorum::{NoQuorum, QuorumSource};
 use headwater_node::{
-    Ask, Asker, CompactError, ConnectionId, Due, Folder, FrameError, GroupStatuses, Node,
-    NodeStart, Now, Outbox, PartitionError, Pool, Reply, ReplyPart, RequestContext, Shell, Task,
-    Ticket, Wake, Worker, WorkerId, start,
+    Asker, CompactError, ConnectionId, Due, Folder, FrameError, GroupStatuses, Node, NodeStart,
+    Now, Outbox, PartitionError, Pool, Reply, ReplyPart, RequestContext, Task, Ticket, Worker,
+    WorkerId, start,
 };
 use headwater_protocol::Request;
 use headwater_protocol::header::{decode_response, encode_request};
@@ -100,9 +101,7 @@ pub struct Broker {
     /// ISR changes that were proposed while the controller did not respond.
     pub in_sync_asked: Vec<AlterPartition>,
     /// Requests for other brokers, which the test answers.
-    pub asks: Vec<Ask>,
-    /// Share group requests for other brokers, which the test answers.
-    pub share_asks: Vec<ShareAsk>,
+    pub asks: Vec<OutboundRequest>,
     folders: u8,
     out: Outbox,
 }
@@ -161,7 +160,6 @@ impl Broker {
             appointments: BTreeSet::new(),
             in_sync_asked: Vec::new(),
             asks: Vec::new(),
-            share_asks: Vec::new(),
             folders: options.folders,
             out: Outbox::new(),
         };
@@ -225,15 +223,15 @@ impl Broker {
 
     /// Runs a command on the controller.
     pub fn command(&mut self, command: Command) -> CommandReply {
-        let outcome = self.decide(&command);
+        let outcome = self.decide(command.into());
         self.settle();
-        outcome.expect("the command is fine")
+        outcome.expect("the command is fine").into()
     }
 
     /// Runs several commands on the controller. The node learns of all of them before any request is resumed.
     pub fn commands_at_once(&mut self, commands: &[Command]) {
         for command in commands {
-            self.decide(command).expect("the command is fine");
+            self.decide(command.clone().into()).expect("the command is fine");
         }
         self.settle();
     }
@@ -417,7 +415,7 @@ impl Broker {
     pub fn do_one_task_beside(&mut self, meanwhile: impl FnOnce(&mut Self)) {
         let held = self.tasks_held.as_mut().expect("tasks are held");
         let task = held.remove(0);
-        let mut out = std::thread::scope(|scope| {
+        let out = std::thread::scope(|scope| {
             let running = scope.spawn(|| {
                 let mut out = Outbox::new();
                 task(&mut out);
@@ -426,9 +424,7 @@ impl Broker {
             meanwhile(self);
             running.join().expect("no bug")
         });
-        for effect in out.drain() {
-            self.out.push(effect);
-        }
+        self.out.append(out);
         self.settle();
     }
 
@@ -453,9 +449,7 @@ impl Broker {
             let threads: Vec<_> = held.into_iter().map(|task| scope.spawn(|| run(task))).collect();
             threads.into_iter().map(|thread| thread.join().expect("no bug")).collect()
         });
-        for effect in outboxes.into_iter().flat_map(|mut out| out.drain().collect::<Vec<_>>()) {
-            self.out.push(effect);
-        }
+        outboxes.into_iter().for_each(|out| self.out.append(out));
         self.settle();
     }
 
@@ -553,7 +547,7 @@ impl Broker {
         self.now.monotonic_ms += ms;
         self.now.wall_ms += i64::try_from(ms).expect("a short time");
         while let Some(ticket) = self.worker.pop_expired(self.now) {
-            self.worker.resume(&self.node, ticket, Wake::Deadline, self.now, &mut self.out);
+            self.worker.handle_wake(&self.node, ticket, Wake::Deadline, self.now, &mut self.out);
         }
         for (at_ms, due) in std::mem::take(&mut self.appointments) {
             self.schedule(due, Some(at_ms));
@@ -562,16 +556,14 @@ impl Broker {
     }
 
     /// Another broker answers a request, or cannot be reached.
-    pub fn answered(&mut self, ask: &Ask, answer: Result<FetchResponse, String>) {
-        let (now, out) = (self.now, &mut self.out);
-        self.node.answered(ask, answer.map(headwater_node::PeerResponse::Fetch), now, out);
+    pub fn peer_responds(&mut self, to: &OutboundRequest, response: Result<PeerResponse, String>) {
+        self.node.handle_peer_response(to.id, response, self.now, &mut self.out);
         self.settle();
     }
 
-    /// Like `answered`, for a share group request.
-    pub fn share_answered(&mut self, ask: &ShareAsk, answer: Result<ShareResponse, String>) {
-        self.node.share_answered(ask, answer, self.now, &mut self.out);
-        self.settle();
+    /// Like `peer_responds`, for a fetch.
+    pub fn answered(&mut self, fetch: &OutboundRequest, response: Result<FetchResponse, String>) {
+        self.peer_responds(fetch, response.map(PeerResponse::Fetch));
     }
 
     /// Delivers the controller's response to a proposed ISR change, or the loss of that response.
@@ -591,7 +583,7 @@ impl Broker {
         failed
     }
 
-    fn decide(&mut self, command: &Command) -> Result<CommandReply, CommandError> {
+    fn decide(&mut self, command: OpenCommand) -> OpenOutcome {
         let (reply, news) = self.commit(command)?;
         if let Some((image, delta)) = news {
             self.node.apply_image(image, &delta, &mut self.out);
@@ -603,15 +595,15 @@ impl Broker {
     /// metadata changed.
     pub fn commit(
         &mut self,
-        command: &Command,
-    ) -> Result<(CommandReply, Option<Change>), CommandError> {
+        command: impl Into<OpenCommand>,
+    ) -> Result<(OpenReply, Option<Change>), CommandError> {
         let ids_drawn = &mut self.ids_drawn;
         let mut ids = || {
             *ids_drawn += 1;
             [*ids_drawn; 16]
         };
         let mut context = DecideContext::new(self.now.wall_ms, &mut ids, &self.policy);
-        let decision = decide(&self.image, command, &mut context)?;
+        let decision = decide_open(&self.image, command.into(), &mut context)?;
         if decision.records.is_empty() {
             return Ok((decision.reply, None));
         }
@@ -639,22 +631,22 @@ impl Broker {
                     None => return,
                 }
             }
-            effects.deliver(self);
+            effects.deliver_to(self);
         }
     }
 }
 
 impl Shell for Broker {
     fn wake(&mut self, ticket: Ticket, wake: Wake) {
-        self.worker.resume(&self.node, ticket, wake, self.now, &mut self.out);
+        self.worker.handle_wake(&self.node, ticket, wake, self.now, &mut self.out);
     }
 
-    fn submit(&mut self, command: Command, asker: Option<Asker>) {
+    fn submit(&mut self, command: OpenCommand, asker: Option<Asker>) {
         if self.controller_answers {
-            if let (outcome, Some(asker)) = (self.decide(&command), asker) {
-                self.node.decided(asker, outcome, &mut self.out);
+            if let (outcome, Some(asker)) = (self.decide(command), asker) {
+                self.node.handle_command_reply(asker, outcome, &mut self.out);
             }
-        } else if let Command::AlterPartition(asked) = command {
+        } else if let OpenCommand::Plain(Command::AlterPartition(asked)) = command {
             self.in_sync_asked.push(asked);
         }
     }
@@ -673,12 +665,8 @@ impl Shell for Broker {
         }
     }
 
-    fn ask(&mut self, ask: Box<Ask>) {
-        self.asks.push(*ask);
-    }
-
-    fn ask_share(&mut self, ask: Box<ShareAsk>) {
-        self.share_asks.push(*ask);
+    fn send_to_peer(&mut self, request: Box<OutboundRequest>) {
+        self.asks.push(*request);
     }
 }
 

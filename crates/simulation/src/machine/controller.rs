@@ -1,11 +1,12 @@
 //! The environment of a simulated broker's controller.
 
-use super::process::Decided;
 use crate::network::PipeId;
 use crate::random::Random;
 use headwater_controller::messages::{RaftMessage, SnapshotRequest};
 use headwater_controller::storage::SnapshotJob;
 use headwater_controller::{Committed, DiskJob, EndedJob, Surroundings};
+use headwater_metadata::command::{CommandError, CommandReply};
+use headwater_metadata::internal::{OpenOutcome, OpenReply};
 use headwater_node::{Node, Now, Outbox, Ticket};
 use std::sync::Arc;
 
@@ -40,7 +41,7 @@ pub struct ControllerWorld<'a> {
 #[derive(Default)]
 pub struct Wishes {
     /// The results of commands.
-    pub answers: Vec<(Waiter, Decided)>,
+    pub answers: Vec<(Waiter, OpenOutcome)>,
     /// Snapshots that are to be written.
     pub snapshots: Vec<SnapshotJob>,
     /// Messages for other members.
@@ -78,7 +79,11 @@ impl Surroundings for ControllerWorld<'_> {
         self.node.apply_image(Arc::clone(&committed.image), &committed.delta, self.out);
     }
 
-    fn answer(&mut self, ticket: Waiter, outcome: Decided) {
+    fn answer(&mut self, ticket: Waiter, outcome: Result<CommandReply, CommandError>) {
+        self.answer_open(ticket, outcome.map(OpenReply::from));
+    }
+
+    fn answer_open(&mut self, ticket: Waiter, outcome: OpenOutcome) {
         self.wishes.answers.push((ticket, outcome));
     }
 

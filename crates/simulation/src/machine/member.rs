@@ -12,7 +12,7 @@ use super::Todo;
 use super::controller::{ControllerWorld, Waiter, Wishes};
 use super::links::{Broken, Links};
 use super::parcels::{Body, Parcel};
-use super::process::{Decided, Output, Step};
+use super::process::{Output, Step};
 use crate::agenda::{MS, Micros, SECOND};
 use crate::network::{MachineId, PipeId};
 use crate::random::Random;
@@ -25,7 +25,8 @@ use headwater_controller::{
 use headwater_metadata::command::{
     AlterPartition, BrokerStateChange, ChangeBrokerState, Command, CommandError, RegisterBroker,
 };
-use headwater_node::{Node, Now, Outbox, Ticket};
+use headwater_metadata::internal::{OpenCommand, OpenOutcome};
+use headwater_node::{Asker, Node, Now, Outbox, Ticket};
 use headwater_types::{EndOffset, ErrorCode, Uuid};
 use joining::Joining;
 use probe::Probe;
@@ -82,7 +83,7 @@ pub struct Member {
     /// Command results that wait until this node's own metadata includes the change.
     held: Vec<Held>,
     /// Command results for parked requests.
-    answers: Vec<(Ticket, Decided)>,
+    answers: Vec<(Ticket, OpenOutcome)>,
     /// This broker's latest AlterPartition command, until its result arrives.
     in_sync_asked: Option<AlterPartition>,
     /// AlterPartition commands are delayed until this time.
@@ -130,7 +131,7 @@ enum Question {
 
 struct Request {
     waiter: Waiter,
-    command: Command,
+    command: OpenCommand,
     /// The deadline for finding an active controller.
     until: Micros,
     /// The earliest time of the next attempt.
@@ -141,7 +142,7 @@ struct Held {
     end: EndOffset,
     until: Micros,
     waiter: Waiter,
-    outcome: Decided,
+    outcome: OpenOutcome,
 }
 
 /// The settings for starting a member.
@@ -217,14 +218,16 @@ impl Member {
     }
 
     /// Takes the command results for parked requests.
-    pub fn take_answers(&mut self) -> Vec<(Ticket, Decided)> {
+    pub fn take_answers(&mut self) -> Vec<(Ticket, OpenOutcome)> {
         std::mem::take(&mut self.answers)
     }
 
     /// Queues a command for the active controller.
-    pub fn submit(&mut self, waiter: Waiter, command: Command, now: Micros) {
+    pub fn submit(&mut self, waiter: Waiter, command: OpenCommand, now: Micros) {
         let mut not_before = now;
-        if let (Waiter::InSync, Command::AlterPartition(asked)) = (waiter, &command) {
+        if let OpenCommand::Plain(Command::AlterPartition(asked)) = &command
+            && waiter == Waiter::InSync
+        {
             self.in_sync_asked = Some(asked.clone());
             not_before = now.max(self.wishes_held_until);
         }
@@ -250,7 +253,7 @@ impl Member {
             broker_epoch: hands.node.broker_epoch(),
             change: BrokerStateChange::ControlledShutdown,
         };
-        self.submit(Waiter::Stop, Command::ChangeBrokerState(leaving), hands.now);
+        self.submit(Waiter::Stop, Command::ChangeBrokerState(leaving).into(), hands.now);
         self.work(hands);
     }
 
@@ -404,7 +407,7 @@ impl Member {
         if driver.is_active() || matches!(request.waiter, Waiter::Peer(..)) {
             let Request { waiter, command, .. } = request;
             return self.drive(hands, |driver, world| {
-                driver.take(waiter, &command, world);
+                driver.take_open(waiter, command, world);
                 Ok(())
             });
         }
@@ -422,13 +425,13 @@ impl Member {
         }
     }
 
-    fn answer(&mut self, waiter: Waiter, outcome: Decided, hands: &mut Hands<'_>) {
+    fn answer(&mut self, waiter: Waiter, outcome: OpenOutcome, hands: &mut Hands<'_>) {
         match waiter {
             Waiter::Nobody => {}
             Waiter::Request(ticket) => self.answers.push((ticket, outcome)),
             Waiter::InSync => {
                 if let Some(asked) = self.in_sync_asked.take() {
-                    hands.node.partitions_altered(&asked, outcome, hands.out);
+                    hands.node.handle_command_reply(Asker::InSync(asked), outcome, hands.out);
                 }
             }
             Waiter::Peer(pipe, number) => {

@@ -15,7 +15,6 @@ mod peers;
 mod power;
 mod process;
 mod replicas;
-mod share_asks;
 mod sweep;
 
 pub use clock::Clock;
@@ -29,6 +28,7 @@ pub(crate) use {
 };
 
 use crate::agenda::{MS, Micros, SECOND};
+use crate::compat::Lane;
 use crate::faults::{self, Damage, Rotten};
 use crate::network::{MachineId, PipeId, Port};
 use crate::random::Random;
@@ -41,7 +41,6 @@ use headwater_metadata::config::ServerConfig;
 use headwater_node::{ConnectionId, Fact, Node, Outbox, Ticket, Wake};
 use headwater_types::{BrokerId, PartitionIndex};
 use metadata_folder::MetadataDamage;
-use peers::Lane;
 use process::Step;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

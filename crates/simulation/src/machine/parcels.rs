@@ -4,9 +4,8 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headwater_controller::first_start::Report;
 use headwater_controller::messages::{RaftMessage, SnapshotChunk, SnapshotRequest};
 use headwater_controller::{Heartbeat, SessionState};
-use headwater_metadata::command::{
-    Command, CommandError, CommandReply, decode_outcome, encode_outcome,
-};
+use headwater_metadata::command::CommandError;
+use headwater_metadata::internal::{OpenCommand, OpenOutcome, OpenReply};
 use headwater_types::{BrokerId, EndOffset, ErrorCode};
 use prost::Message as _;
 
@@ -36,9 +35,9 @@ pub enum Body {
     /// The response to `AskPiece`.
     Piece(SnapshotChunk),
     /// A command for the active controller.
-    Submit(Command),
+    Submit(OpenCommand),
     /// The response to `Submit`, and an end offset of the metadata log that includes the command's effect.
-    Outcome(Result<CommandReply, CommandError>, EndOffset),
+    Outcome(OpenOutcome, EndOffset),
     /// A broker's heartbeat for the active controller.
     Beat(Heartbeat),
     /// The response to `Beat`.
@@ -78,7 +77,7 @@ impl Parcel {
             Body::Outcome(outcome, end) => {
                 bytes.put_u8(6);
                 bytes.put_i64(end.0);
-                encode_outcome(outcome)
+                OpenReply::encode_outcome(outcome)
             }
             Body::Beat(heartbeat) => {
                 bytes.put_u8(7);
@@ -123,10 +122,10 @@ impl Parcel {
             2 => Body::Report(Report::decode(&bytes)?),
             3 => Body::AskPiece(SnapshotRequest::decode(bytes).ok()?),
             4 => Body::Piece(SnapshotChunk::decode(bytes).ok()?),
-            5 => Body::Submit(Command::decode(&bytes).ok()?),
+            5 => Body::Submit(OpenCommand::decode(&bytes).ok()?),
             6 => {
                 let end = EndOffset(bytes.try_get_i64().ok()?);
-                Body::Outcome(decode_outcome(&bytes).ok()?, end)
+                Body::Outcome(OpenReply::decode_outcome(&bytes).ok()?, end)
             }
             7 => Body::Beat(Heartbeat {
                 broker: BrokerId(bytes.try_get_i32().ok()?),

@@ -2,84 +2,31 @@
 //! time. A newer request replaces one that has no response yet.
 
 use super::process::{Line, Output, Step};
-use super::share_asks;
+use crate::compat::{Lane, lane_of};
 use crate::network::{MachineId, PipeId, Port};
 use headwater_client::core::{Answer, Connection, ConnectionConfig, Event, SendOptions};
-use headwater_node::internal::{ShareAsk, ShareResponse};
-use headwater_node::{Ask, PeerConnection, PeerRequest, PeerResponse};
+use headwater_node::internal::{ConnectionKey, OutboundRequest, PeerRequest, PeerResponse};
+use headwater_protocol::Request;
 use headwater_protocol::wire::Reader;
-use headwater_protocol::{Message, Request};
-use headwater_types::BrokerId;
 use std::collections::BTreeMap;
 
 /// How long it may take to connect to another broker, as in the shell.
 const CONNECT_TIMEOUT_MS: u64 = 2_000;
 
-/// A broker and one of the connections to it.
-pub type Lane = (BrokerId, PeerConnection);
-
-/// A request of the node.
-pub enum Asked {
-    /// For replication or transactions.
-    Peer(Box<Ask>),
-    /// For share groups.
-    Share(Box<ShareAsk>),
-}
-
-/// A response for the node, or the error that prevented it.
-pub enum Answered {
-    /// The response to [`Asked::Peer`].
-    Peer(Box<Ask>, Result<PeerResponse, String>),
-    /// The response to [`Asked::Share`].
-    Share(Box<ShareAsk>, Result<ShareResponse, String>),
-}
-
-impl Asked {
-    fn lane(&self) -> Lane {
-        match self {
-            Self::Peer(ask) => (ask.broker, ask.connection),
-            Self::Share(ask) => share_asks::lane_of(ask),
-        }
-    }
-
-    fn send(&self, connection: &mut Connection<()>, now_ms: u64) -> Result<(), String> {
-        let ask = match self {
-            Self::Peer(ask) => ask,
-            Self::Share(ask) => return share_asks::send_ask(connection, ask, now_ms),
-        };
-        match &ask.request {
-            PeerRequest::Fetch(it) => send(connection, it, ask.timeout_ms, now_ms),
-            PeerRequest::AddPartitionsToTxn(it) => send(connection, it, ask.timeout_ms, now_ms),
-            PeerRequest::ListTransactions(it) => send(connection, it, ask.timeout_ms, now_ms),
-            PeerRequest::WriteTxnMarkers(it) => send(connection, it, ask.timeout_ms, now_ms),
-        }
-    }
-
-    fn answered(self, outcome: Result<Answer, String>) -> Answered {
-        match self {
-            Self::Peer(ask) => {
-                let response = outcome.and_then(|answer| read(answer, ask.connection));
-                Answered::Peer(ask, response)
-            }
-            Self::Share(ask) => {
-                let response = outcome.and_then(|answer| share_asks::read(answer, &ask.request));
-                Answered::Share(ask, response)
-            }
-        }
-    }
-}
+/// A request with its response, or with the error that prevented one.
+pub type Completed = (Box<OutboundRequest>, Result<PeerResponse, String>);
 
 /// All connections to other brokers.
 #[derive(Default)]
 pub struct Peers {
-    lanes: BTreeMap<Lane, Way>,
+    connections: BTreeMap<ConnectionKey, Way>,
 }
 
 /// One connection to a broker, with its pending request.
 #[derive(Default)]
 struct Way {
     /// The request that has no response yet.
-    ask: Option<Asked>,
+    request: Option<Box<OutboundRequest>>,
     state: State,
 }
 
@@ -107,33 +54,39 @@ enum State {
 
 impl Peers {
     /// Queues a request. [`Peers::go_on`] sends it.
-    pub fn take(&mut self, ask: Asked, step: &mut Step) -> Lane {
-        let lane = ask.lane();
-        let way = self.lanes.entry(lane).or_default();
-        if let Some(replaced) = way.ask.replace(ask) {
-            assert!(matches!(replaced, Asked::Peer(_)), "a lane of share groups has two requests");
+    pub fn take(&mut self, request: Box<OutboundRequest>, step: &mut Step) -> ConnectionKey {
+        let key = request.id.key();
+        let way = self.connections.entry(key).or_default();
+        if let Some(replaced) = way.request.replace(request) {
+            let may_replace = !replaced.id.connection.is_for_share_groups();
+            assert!(may_replace, "a connection of share groups has two requests");
             way.leave(step);
         }
-        lane
+        key
     }
 
     /// Advances a connection. `address` is the broker's machine according to the metadata. If this returns a response,
     /// the caller must call it again.
     pub fn go_on(
         &mut self,
-        lane: Lane,
+        key: ConnectionKey,
         address: Option<MachineId>,
         now_ms: u64,
         step: &mut Step,
-    ) -> Option<Answered> {
-        let way = self.lanes.get_mut(&lane)?;
-        let outcome = way.go_on(lane, address, now_ms, step)?;
-        Some(way.ask.take()?.answered(outcome))
+    ) -> Option<Completed> {
+        let way = self.connections.get_mut(&key)?;
+        let outcome = way.go_on(key, address, now_ms, step)?;
+        let request = way.request.take()?;
+        let response = outcome.and_then(|Answer { body, version, .. }| {
+            let decoded = request.body.decode_response(&mut Reader::new(body), version);
+            decoded.map_err(|error| error.to_string())
+        });
+        Some((request, response))
     }
 
     /// When [`Peers::go_on`] is due, by the machine's clock.
-    pub fn deadline_ms(&self, lane: Lane) -> Option<u64> {
-        match &self.lanes.get(&lane)?.state {
+    pub fn deadline_ms(&self, key: ConnectionKey) -> Option<u64> {
+        match &self.connections.get(&key)?.state {
             State::Idle => None,
             State::Asked { until_ms } | State::Opening { until_ms, .. } => Some(*until_ms),
             State::Open { connection, until_ms, is_sent, .. } => {
@@ -145,25 +98,33 @@ impl Peers {
 
     /// Records the pipe of a connection attempt that has started.
     pub fn connecting(&mut self, lane: Lane, pipe: PipeId) {
-        if let Some(way) = self.lanes.get_mut(&lane)
-            && let State::Asked { until_ms } = way.state
-        {
-            way.state = State::Opening { pipe, until_ms };
+        for (key, way) in &mut self.connections {
+            if lane_of(*key) == lane
+                && let State::Asked { until_ms } = way.state
+            {
+                way.state = State::Opening { pipe, until_ms };
+                return;
+            }
         }
     }
 
-    /// The lane that uses this pipe.
-    pub fn lane_of(&self, pipe: PipeId) -> Option<Lane> {
+    /// The connections of a lane.
+    pub fn keys_in(&self, lane: Lane) -> Vec<ConnectionKey> {
+        self.connections.keys().copied().filter(|key| lane_of(*key) == lane).collect()
+    }
+
+    /// The connection that uses this pipe.
+    pub fn key_of(&self, pipe: PipeId) -> Option<ConnectionKey> {
         let has = |way: &Way| match &way.state {
             State::Opening { pipe: own, .. } | State::Open { pipe: own, .. } => *own == pipe,
             State::Idle | State::Asked { .. } => false,
         };
-        self.lanes.iter().find(|(_, way)| has(way)).map(|(lane, _)| *lane)
+        self.connections.iter().find(|(_, way)| has(way)).map(|(key, _)| *key)
     }
 
     /// Handles an established connection.
-    pub fn connected(&mut self, lane: Lane, to: MachineId, now_ms: u64) {
-        let Some(way) = self.lanes.get_mut(&lane) else { return };
+    pub fn connected(&mut self, key: ConnectionKey, to: MachineId, now_ms: u64) {
+        let Some(way) = self.connections.get_mut(&key) else { return };
         if let State::Opening { pipe, until_ms } = way.state {
             // The node sends the next request once it has processed the previous response.
             let config = ConnectionConfig { idle_ms_max: u64::MAX, ..ConnectionConfig::default() };
@@ -173,17 +134,19 @@ impl Peers {
     }
 
     /// Handles received bytes.
-    pub fn receive(&mut self, lane: Lane, bytes: &[u8], now_ms: u64) {
-        if let Some(Way { state: State::Open { connection, .. }, .. }) = self.lanes.get_mut(&lane) {
+    pub fn receive(&mut self, key: ConnectionKey, bytes: &[u8], now_ms: u64) {
+        if let Some(Way { state: State::Open { connection, .. }, .. }) =
+            self.connections.get_mut(&key)
+        {
             connection.received_bytes(now_ms, bytes);
         }
     }
 
     /// Handles a connection that was closed or refused.
-    pub fn closed(&mut self, lane: Lane) -> Option<Answered> {
-        let way = self.lanes.get_mut(&lane)?;
+    pub fn closed(&mut self, key: ConnectionKey) -> Option<Completed> {
+        let way = self.connections.get_mut(&key)?;
         way.state = State::Idle;
-        Some(way.ask.take()?.answered(Err("the connection is closed".to_owned())))
+        Some((way.request.take()?, Err("the connection is closed".to_owned())))
     }
 
     /// All connections.
@@ -192,7 +155,7 @@ impl Peers {
             State::Opening { pipe, .. } | State::Open { pipe, .. } => Some(*pipe),
             State::Idle | State::Asked { .. } => None,
         };
-        self.lanes.values().filter_map(pipe).collect()
+        self.connections.values().filter_map(pipe).collect()
     }
 }
 
@@ -207,7 +170,7 @@ impl Way {
 
     fn go_on(
         &mut self,
-        lane: Lane,
+        key: ConnectionKey,
         address: Option<MachineId>,
         now_ms: u64,
         step: &mut Step,
@@ -243,13 +206,17 @@ impl Way {
                 return Some(Err("no connection in time".to_owned()));
             }
         }
-        let ask = self.ask.as_ref()?;
+        let request = self.request.as_ref()?;
         match &mut self.state {
             State::Idle => match address {
                 None => return Some(Err("the metadata names no address of it".to_owned())),
                 Some(to) => {
                     self.state = State::Asked { until_ms: now_ms + CONNECT_TIMEOUT_MS };
-                    step.outputs.push(Output::Connect(Line::Broker(lane), to, Port::Broker));
+                    step.outputs.push(Output::Connect(
+                        Line::Broker(lane_of(key)),
+                        to,
+                        Port::Broker,
+                    ));
                 }
             },
             State::Opening { pipe, until_ms } if *until_ms <= now_ms => {
@@ -260,7 +227,7 @@ impl Way {
             State::Asked { .. } | State::Opening { .. } => {}
             State::Open { connection, is_sent, pipe, .. } => {
                 if !*is_sent && connection.versions().is_some() {
-                    if let Err(error) = ask.send(connection, now_ms) {
+                    if let Err(error) = send_request(connection, request, now_ms) {
                         return Some(Err(error));
                     }
                     *is_sent = true;
@@ -275,8 +242,29 @@ impl Way {
     }
 }
 
+fn send_request(
+    to: &mut Connection<()>,
+    request: &OutboundRequest,
+    now_ms: u64,
+) -> Result<(), String> {
+    let timeout_ms = request.timeout_ms;
+    match &request.body {
+        PeerRequest::Fetch(it) => send(to, it, timeout_ms, now_ms),
+        PeerRequest::AddPartitionsToTxn(it) => send(to, it, timeout_ms, now_ms),
+        PeerRequest::WriteTxnMarkers(it) => send(to, it, timeout_ms, now_ms),
+        PeerRequest::ListTransactions(it) => send(to, it, timeout_ms, now_ms),
+        PeerRequest::InitializeShareGroupState(it) => send(to, it, timeout_ms, now_ms),
+        PeerRequest::ReadShareGroupState(it) => send(to, it, timeout_ms, now_ms),
+        PeerRequest::WriteShareGroupState(it) => send(to, it, timeout_ms, now_ms),
+        PeerRequest::DeleteShareGroupState(it) => send(to, it, timeout_ms, now_ms),
+        PeerRequest::ReadShareGroupStateSummary(it) => send(to, it, timeout_ms, now_ms),
+        PeerRequest::DescribeShareGroupOffsets(it) => send(to, it, timeout_ms, now_ms),
+        PeerRequest::Produce(it) => send(to, it, timeout_ms, now_ms),
+    }
+}
+
 /// Sends a request in the newest version that both brokers know.
-pub(super) fn send<R: Request>(
+fn send<R: Request>(
     connection: &mut Connection<()>,
     request: &R,
     timeout_ms: u64,
@@ -285,23 +273,4 @@ pub(super) fn send<R: Request>(
     let version = connection.version::<R>().map_err(|error| error.to_string())?;
     let sent = connection.send(now_ms, request, SendOptions { version, timeout_ms }, ());
     sent.map(drop).map_err(|error| error.to_string())
-}
-
-fn read(answer: Answer, connection: PeerConnection) -> Result<PeerResponse, String> {
-    let (reader, version) = (&mut Reader::new(answer.body), answer.version);
-    let read = match connection {
-        PeerConnection::Records | PeerConnection::Reports => {
-            Message::decode(reader, version).map(PeerResponse::Fetch)
-        }
-        PeerConnection::Verifications => {
-            Message::decode(reader, version).map(PeerResponse::AddPartitionsToTxn)
-        }
-        PeerConnection::TransactionalIds => {
-            Message::decode(reader, version).map(PeerResponse::ListTransactions)
-        }
-        PeerConnection::Markers => {
-            Message::decode(reader, version).map(PeerResponse::WriteTxnMarkers)
-        }
-    };
-    read.map_err(|error| error.to_string())
 }

@@ -5,16 +5,17 @@
 //! `docs/contributing/simulation.md` lists what that leaves out.
 
 mod neighbours;
+mod shell;
 
 use super::clock::Clock;
 use super::connection::ServerConnection;
 use super::controller::{ControllerWorld, Waiter, Wishes};
 use super::member::{CONTROLLER_TICK, Hands, LeftBehind, Member};
 use super::observed::Observed;
-use super::peers::{Asked, Lane, Peers};
-use super::share_asks;
+use super::peers::Peers;
 use super::{Errand, MachineConfig, Todo};
 use crate::agenda::{MS, Micros, SECOND};
+use crate::compat::Lane;
 use crate::network::{MachineId, PipeId, Port};
 use crate::random::Random;
 use crate::simulation::PEER_OF_MACHINES;
@@ -22,12 +23,14 @@ use bytes::Bytes;
 use headwater_controller::messages::RaftMessage;
 use headwater_controller::{ControllerOptions, Driver, SnapshotEvery};
 use headwater_log::{Completion, Disk, FolderOptions, MemoryDisk, NO_TOKEN};
-use headwater_metadata::command::{Command, CommandError};
+use headwater_metadata::command::Command;
 use headwater_metadata::image::{Endpoint, SecurityProtocol};
+use headwater_metadata::internal::OpenCommand;
 use headwater_node::authorizer::AllowAll;
+use headwater_node::internal::{ConnectionKey, Wake};
 use headwater_node::{
-    ConnectionId, Effect, Fact, Folder, Node, NodeStart, Outbox, Pool, RequestContext, Ticket,
-    Wake, Worker, WorkerId, start,
+    ConnectionId, Fact, Folder, Node, NodeStart, Outbox, RequestContext, Ticket, Worker, WorkerId,
+    start,
 };
 use headwater_types::Uuid;
 use parking_lot::Mutex;
@@ -59,12 +62,12 @@ pub struct Process {
     /// Requests to other brokers.
     peers: Peers,
     /// The next timer of each connection to another broker.
-    lanes_due: BTreeMap<Lane, Micros>,
-    /// When the node made the last request of each lane.
-    asked_at: BTreeMap<Lane, Micros>,
+    peer_timers: BTreeMap<ConnectionKey, Micros>,
+    /// When the node made the last request on each connection.
+    asked_at: BTreeMap<ConnectionKey, Micros>,
     /// The workers are stalled until this time.
     stalled_until: Micros,
-    commands: VecDeque<(Waiter, Command)>,
+    commands: VecDeque<(Waiter, OpenCommand)>,
     commands_due: bool,
     /// The node's view of its quorum.
     left_behind: Arc<LeftBehind>,
@@ -204,7 +207,11 @@ impl Process {
             Driver::open(options, seed, &mut world).map_err(|error| error.to_string())?;
         let incarnation = Uuid::from_random(world.random().bytes());
         let registration = start::registration(&node, endpoints, incarnation);
-        controller.take(Waiter::Start, &Command::RegisterBroker(registration), &mut world);
+        controller.take_open(
+            Waiter::Start,
+            Command::RegisterBroker(registration).into(),
+            &mut world,
+        );
         controller.work(&mut world).map_err(|error| error.to_string())?;
         let answers = std::mem::take(&mut world.wishes.answers);
         match answers.into_iter().find(|(waiter, _)| *waiter == Waiter::Start) {
@@ -237,7 +244,7 @@ impl Process {
             places: BTreeMap::new(),
             controller,
             peers: Peers::default(),
-            lanes_due: BTreeMap::new(),
+            peer_timers: BTreeMap::new(),
             asked_at: BTreeMap::new(),
             stalled_until: 0,
             commands: VecDeque::new(),
@@ -336,9 +343,9 @@ impl Process {
         step: &mut Step,
     ) {
         let Some((index, id)) = self.places.get(&pipe).copied() else {
-            if let Some(lane) = self.peers.lane_of(pipe) {
-                self.peers.receive(lane, bytes, clock.now(now).monotonic_ms);
-                self.exchange(lane, clock, now, step);
+            if let Some(key) = self.peers.key_of(pipe) {
+                self.peers.receive(key, bytes, clock.now(now).monotonic_ms);
+                self.exchange(key, clock, now, step);
             } else {
                 self.with_member(clock, now, step, |member, hands| {
                     member.receive(pipe, bytes, hands);
@@ -499,13 +506,15 @@ impl Process {
                 self.node.replicate(leader, clock.now(now), &mut self.out);
             }
             Todo::Lane(lane) => {
-                self.lanes_due.retain(|_, at| *at > now);
-                self.exchange(lane, clock, now, step);
+                self.peer_timers.retain(|_, at| *at > now);
+                for key in self.peers.keys_in(lane) {
+                    self.exchange(key, clock, now, step);
+                }
             }
             Todo::DiskDone(completion) => self.node.complete(completion, &mut self.out),
             Todo::Errand(errand) => {
                 if let Some((ticket, wake)) = errand(&mut self.out) {
-                    self.mail(ticket, wake, step);
+                    self.mail(ticket, wake.into_internal(), step);
                 }
             }
         }
@@ -518,7 +527,7 @@ impl Process {
         let mut ready = Vec::new();
         while let Some((ticket, wake)) = side.mailbox.pop_front() {
             let told = clock.now(now);
-            ready.extend(side.worker.resume(&self.node, ticket, wake, told, &mut self.out));
+            ready.extend(side.worker.handle_wake(&self.node, ticket, wake, told, &mut self.out));
         }
         self.node.end_round(&mut self.out);
         for id in ready {
@@ -533,7 +542,7 @@ impl Process {
         let mut ready = Vec::new();
         while let Some(ticket) = side.worker.pop_expired(told) {
             let wake = Wake::Deadline;
-            ready.extend(side.worker.resume(&self.node, ticket, wake, told, &mut self.out));
+            ready.extend(side.worker.handle_wake(&self.node, ticket, wake, told, &mut self.out));
         }
         self.node.end_round(&mut self.out);
         for id in ready {
@@ -560,7 +569,7 @@ impl Process {
             Some(_) => controller.retry(&mut world),
             None => {
                 for (waiter, command) in commands.drain(..commands.len().min(COMMANDS_AT_ONCE)) {
-                    controller.take(waiter, &command, &mut world);
+                    controller.take_open(waiter, command, &mut world);
                 }
                 controller.work(&mut world)
             }
@@ -574,7 +583,7 @@ impl Process {
         self.deliver(clock, now, step);
         for (waiter, outcome) in answers {
             if let Waiter::Request(ticket) = waiter {
-                self.mail(ticket, Wake::Command(outcome), step);
+                self.mail(ticket, Wake::Command(Box::new(outcome)), step);
             }
         }
         if let Err(error) = outcome {
@@ -617,69 +626,8 @@ impl Process {
 
     fn deliver(&mut self, clock: &Clock, now: Micros, step: &mut Step) {
         let mut out = std::mem::take(&mut self.out);
-        for effect in out.drain() {
-            match effect {
-                Effect::Wake(ticket, wake) => self.mail(ticket, wake, step),
-                Effect::Command { reply_to, command } => {
-                    let waiter = reply_to.map_or(Waiter::Nobody, Waiter::Request);
-                    self.command(waiter, command, step);
-                }
-                Effect::AlterPartitions(asked) => {
-                    step.observed.extend(asked.partitions.iter().cloned().map(Observed::Wish));
-                    self.command(Waiter::InSync, Command::AlterPartition(asked), step);
-                }
-                Effect::Attend { partition, at_ms } => {
-                    let at = at_ms.map_or(now, |at_ms| clock.when(at_ms));
-                    step.todo.push((at.saturating_sub(now), Todo::Attend(partition)));
-                }
-                Effect::Schedule { due, at_ms } => {
-                    let at = at_ms.map_or(now, |at_ms| clock.when(at_ms));
-                    step.todo.push((at.saturating_sub(now), Todo::Due(due)));
-                }
-                Effect::Ask(ask) => self.ask(Asked::Peer(ask), now, step),
-                Effect::Replicate { leader, at_ms } => {
-                    let at = at_ms.map_or(now, |at_ms| clock.when(at_ms));
-                    step.todo.push((at.saturating_sub(now), Todo::Replicate(leader)));
-                }
-                Effect::Job { reply_to, job } => {
-                    let errand: Errand = Box::new(move |_| {
-                        let outcome = job();
-                        reply_to.map(|ticket| (ticket, Wake::Job(outcome)))
-                    });
-                    step.todo.push((self.jobs_delay(now), Todo::Errand(errand)));
-                }
-                Effect::Task { pool, task } => {
-                    let errand: Errand = Box::new(move |out| {
-                        task(out);
-                        None
-                    });
-                    let delay = match pool {
-                        Pool::Open => self.opening_delay(now),
-                        Pool::Background => self.background_delay(now),
-                        Pool::Clean => self.random.around(5 * MS),
-                    };
-                    step.todo.push((delay, Todo::Errand(errand)));
-                }
-            }
-        }
-        for ask in share_asks::take(&mut out) {
-            self.ask(ask, now, step);
-        }
+        out.deliver_to(&mut shell::Delivery { process: self, clock, now, step });
         self.out = out;
-    }
-
-    fn ask(&mut self, ask: Asked, now: Micros, step: &mut Step) {
-        let lane = self.peers.take(ask, step);
-        self.asked_at.insert(lane, now);
-        step.todo.push((self.random.around(30), Todo::Lane(lane)));
-    }
-
-    fn command(&mut self, waiter: Waiter, command: Command, step: &mut Step) {
-        self.commands.push_back((waiter, command));
-        if !self.commands_due {
-            self.commands_due = true;
-            step.todo.push((self.random.around(100), Todo::Commands));
-        }
     }
 
     fn jobs_delay(&mut self, now: Micros) -> Micros {
@@ -770,6 +718,3 @@ impl WorkerSide {
         }
     }
 }
-
-/// The result of a command.
-pub(super) type Decided = Result<headwater_metadata::command::CommandReply, CommandError>;

@@ -11,6 +11,7 @@ use headwater_metadata::config::{ConfigTable, Layers, TableRules, describe_topic
 use headwater_metadata::decide::ConfigRules;
 use headwater_metadata::extension::MirrorTopic;
 use headwater_metadata::image::{ConfigResource, Configs};
+use headwater_metadata::internal::OpenReply;
 use headwater_protocol::extension::mirror::finding;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -146,8 +147,8 @@ pub(super) async fn copy(pass: &Pass<'_>, topics: &[MirrorTopic], notes: &mut No
             continue;
         }
         let command = IncrementalAlterConfigs { resources, validate_only: false };
-        match submit(pass.shared, Command::IncrementalAlterConfigs(command)).await {
-            Ok(CommandReply::ConfigsAltered(results)) => {
+        match submit(pass.shared, Command::IncrementalAlterConfigs(command).into()).await {
+            Ok(OpenReply::Plain(CommandReply::ConfigsAltered(results))) => {
                 for (resource, result) in results {
                     if let Err(error) = result {
                         let name = &*resource.name;

@@ -2,7 +2,7 @@
 
 use super::fake::start;
 use crate::support::Options;
-use headwater_node::{Shell, Wake};
+use headwater_node::internal::{Shell, Wake};
 use headwater_protocol::extension::tier::action;
 use headwater_protocol::messages::tier::{TierRequest, TierResponse, TierTopicStatus};
 use headwater_security::acl::{Operation, Resource, ResourceType};
@@ -18,7 +18,7 @@ fn the_status_has_only_topics_that_the_user_may_describe() {
     let topic = |name: &str| TierTopicStatus { name: name.into(), ..Default::default() };
     let all = TierResponse { topics: vec![topic("hidden"), topic("open")], ..Default::default() };
     let ticket = fake.requests.lock().pop().expect("a request");
-    broker.wake(ticket, Wake::Job(Box::new(all)));
+    broker.wake(ticket, Wake::Tier(Box::new(all)));
     broker.pass(0);
     assert_eq!(
         broker.answer_on::<TierRequest>(user, 0).expect("an answer").topics,

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use headwater_metadata::command::Command;
 use headwater_metadata::config::{ServerConfig, TableRules};
 use headwater_metadata::extension::{Extension, TierChange};
-use headwater_node::internal::{RemoteLookup, RemoteRead, RemoteTier, TierLead};
-use headwater_node::{Outbox, Partition, Shell, Ticket, Wake};
+use headwater_node::internal::{RemoteLookup, RemoteRead, RemoteTier, Shell, TierLead, Wake};
+use headwater_node::{Outbox, Partition, Ticket};
 use headwater_protocol::messages::tier::TierRequest;
 use headwater_protocol::records::{BatchLimits, ReceivedBatches, ValidBatch};
 use headwater_tier::internal::{Aborted, Blob, Error, ErrorKind, Manifest, Place, Segment};
@@ -145,7 +145,7 @@ pub fn record(broker: &mut Broker, manifest: &Manifest, local_start: i64) {
     let (lead, mut out) = (lead(broker), Outbox::new());
     let manifest = Arc::new(manifest.clone());
     partition(broker).tier_recorded(&lead, manifest, Offset(local_start), broker.now, &mut out);
-    out.deliver(broker);
+    out.deliver_to(broker);
     broker.pass(0);
 }
 

@@ -3,9 +3,10 @@
 
 use super::{Hands, Member, Stage};
 use crate::machine::controller::Waiter;
-use crate::machine::process::{Decided, Output};
+use crate::machine::process::Output;
 use headwater_log::FolderError;
 use headwater_metadata::command::{Command, CommandReply};
+use headwater_metadata::internal::{OpenOutcome, OpenReply};
 use headwater_node::{Node, start};
 use headwater_types::{EndOffset, ErrorCode};
 
@@ -40,7 +41,7 @@ impl Member {
             Ok((joining, command)) => {
                 self.joining = joining;
                 if let Some(command) = command {
-                    self.submit(Waiter::Start, command, hands.now);
+                    self.submit(Waiter::Start, command.into(), hands.now);
                 }
             }
             Err(error) => hands.step.outputs.push(Output::Refuses(error.to_string())),
@@ -86,9 +87,9 @@ impl Member {
     }
 
     /// The controller has answered the command of a step, or the answer is lost.
-    pub(super) fn joined_further(&mut self, outcome: Decided, hands: &mut Hands<'_>) {
+    pub(super) fn joined_further(&mut self, outcome: OpenOutcome, hands: &mut Hands<'_>) {
         let committed = match &outcome {
-            Ok(CommandReply::Quorum(quorum)) => quorum.high_watermark,
+            Ok(OpenReply::Plain(CommandReply::Quorum(quorum))) => quorum.high_watermark,
             _ => EndOffset(0),
         };
         let (before, after) = match self.joining {

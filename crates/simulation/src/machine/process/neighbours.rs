@@ -2,20 +2,20 @@
 
 use super::{Controller, Line, Process, Step};
 use crate::agenda::{MS, Micros};
+use crate::compat::lane_of;
 use crate::machine::Todo;
 use crate::machine::clock::Clock;
 use crate::machine::member::{Hands, Member, MemberStart};
 use crate::machine::observed::{AnsweredFetch, Observed};
-use crate::machine::peers::{Answered, Lane};
-use crate::machine::share_asks;
+use crate::machine::peers::Completed;
 use crate::network::{MachineId, PipeId};
 use headwater_controller::ControllerOptions;
 use headwater_controller::core::raft_id_of;
 use headwater_metadata::config::{BrokerConfig, Layers, VoterAddress};
 use headwater_metadata::image::Endpoint;
 use headwater_metadata::version;
-use headwater_node::{PeerConnection, PeerRequest, PeerResponse};
-use headwater_node::{Wake, start};
+use headwater_node::internal::{ConnectionKey, PeerConnection, PeerRequest, PeerResponse, Wake};
+use headwater_node::start;
 use headwater_types::Uuid;
 
 impl Process {
@@ -98,7 +98,7 @@ impl Process {
         // Deliver a new image's effects before the responses that depend on it.
         self.deliver(clock, now, step);
         for (ticket, outcome) in answers {
-            self.mail(ticket, Wake::Command(outcome), step);
+            self.mail(ticket, Wake::Command(Box::new(outcome)), step);
         }
     }
 
@@ -126,7 +126,7 @@ impl Process {
     /// Whether the broker's requests depend on this connection. They do not depend on the `Reports` connection, because
     /// a fetch repeats a lost report.
     pub(crate) fn waits_on(&self, pipe: PipeId) -> bool {
-        self.peers.lane_of(pipe).is_some_and(|(_, purpose)| purpose != PeerConnection::Reports)
+        self.peers.key_of(pipe).is_some_and(|(_, purpose)| purpose != PeerConnection::Reports)
     }
 
     /// Handles an established connection to another machine.
@@ -138,9 +138,9 @@ impl Process {
         now: Micros,
         step: &mut Step,
     ) {
-        if let Some(lane) = self.peers.lane_of(pipe) {
-            self.peers.connected(lane, to, clock.now(now).monotonic_ms);
-            self.exchange(lane, clock, now, step);
+        if let Some(key) = self.peers.key_of(pipe) {
+            self.peers.connected(key, to, clock.now(now).monotonic_ms);
+            self.exchange(key, clock, now, step);
         } else {
             self.with_member(clock, now, step, |member, hands| {
                 member.links().connected(pipe);
@@ -151,40 +151,43 @@ impl Process {
     }
 
     /// Advances the request on a connection to another broker, and passes any response to the node.
-    pub(super) fn exchange(&mut self, lane: Lane, clock: &Clock, now: Micros, step: &mut Step) {
+    pub(super) fn exchange(
+        &mut self,
+        key: ConnectionKey,
+        clock: &Clock,
+        now: Micros,
+        step: &mut Step,
+    ) {
         let now_ms = clock.now(now).monotonic_ms;
+        let (broker, _) = key;
         loop {
-            let address = self.node.address_of(share_asks::broker_of(lane));
+            let address = self.node.address_of(broker);
             let address = address.and_then(|(host, _)| MachineId::of_host(&host));
-            let Some(answered) = self.peers.go_on(lane, address, now_ms, step) else { break };
+            let Some(completed) = self.peers.go_on(key, address, now_ms, step) else { break };
             let mut stale = Vec::new();
-            if let Answered::Peer(ask, Ok(PeerResponse::Fetch(response))) = &answered
-                && let PeerRequest::Fetch(request) = &ask.request
+            if let (sent, Ok(PeerResponse::Fetch(response))) = &completed
+                && let PeerRequest::Fetch(request) = &sent.body
             {
-                let asked_at = self.asked_at.get(&lane).copied().unwrap_or(0);
-                for fetch in AnsweredFetch::all(ask.broker, request, response, asked_at) {
+                let asked_at = self.asked_at.get(&key).copied().unwrap_or(0);
+                for fetch in AnsweredFetch::all(broker, request, response, asked_at) {
                     step.observed.push(Observed::Fetch(fetch));
                     stale.extend(fetch.end_if_stale(&self.node).map(|end| (fetch, end)));
                 }
             }
-            self.answered(answered, clock, now);
+            self.handle_response(completed, clock, now);
             stale.retain(|(fetch, end)| fetch.end_if_stale(&self.node) > Some(*end));
             step.observed.extend(stale.into_iter().map(|(fetch, _)| Observed::StaleAppend(fetch)));
         }
-        if let Some(at) = self.peers.deadline_ms(lane).map(|at_ms| clock.when(at_ms).max(now))
-            && self.lanes_due.get(&lane).is_none_or(|asked| *asked > at)
+        if let Some(at) = self.peers.deadline_ms(key).map(|at_ms| clock.when(at_ms).max(now))
+            && self.peer_timers.get(&key).is_none_or(|asked| *asked > at)
         {
-            self.lanes_due.insert(lane, at);
-            step.todo.push((at - now, Todo::Lane(lane)));
+            self.peer_timers.insert(key, at);
+            step.todo.push((at - now, Todo::Lane(lane_of(key))));
         }
     }
 
-    fn answered(&mut self, answered: Answered, clock: &Clock, now: Micros) {
-        let (now, out) = (clock.now(now), &mut self.out);
-        match answered {
-            Answered::Peer(ask, answer) => self.node.answered(&ask, answer, now, out),
-            Answered::Share(ask, answer) => self.node.share_answered(&ask, answer, now, out),
-        }
+    fn handle_response(&mut self, (request, response): Completed, clock: &Clock, now: Micros) {
+        self.node.handle_peer_response(request.id, response, clock.now(now), &mut self.out);
     }
 
     /// The other side of a connection is gone, or has refused it.
@@ -193,11 +196,11 @@ impl Process {
             self.closed(pipe);
             return self.deliver(clock, now, step);
         }
-        if let Some(lane) = self.peers.lane_of(pipe) {
-            if let Some(answered) = self.peers.closed(lane) {
-                self.answered(answered, clock, now);
+        if let Some(key) = self.peers.key_of(pipe) {
+            if let Some(completed) = self.peers.closed(key) {
+                self.handle_response(completed, clock, now);
             }
-            self.exchange(lane, clock, now, step);
+            self.exchange(key, clock, now, step);
         } else {
             self.with_member(clock, now, step, |member, hands| {
                 if let Some(broken) = member.links().closed(pipe, now) {

@@ -1,0 +1,120 @@
+//! Requests that this broker sends to other brokers, for replication, transactions and share groups.
+//!
+//! A request leaves through [`Outbox::send`]. Its outcome returns through [`Node::handle_peer_response`], which passes
+//! it to the subsystem that owns the connection.
+
+mod in_flight;
+mod messages;
+
+pub(crate) use in_flight::InFlight;
+pub use messages::{PeerRequest, PeerResponse};
+
+use crate::node::Node;
+use crate::outbox::Outbox;
+use headwater_types::{BrokerId, Now};
+
+/// One of the connections to another broker. Requests on different ones do not wait for each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum PeerConnection {
+    /// For fetches of records. The leader may delay the response until it has some.
+    Records,
+    /// For fetches that only report this follower's position. The leader responds at once.
+    Reports,
+    /// For verification requests to transaction coordinators. These may wait for markers.
+    Verifications,
+    /// For the markers that end transactions.
+    Markers,
+    /// For looking up the transactional ids in warnings about blocked partitions.
+    TransactionalIds,
+    /// For requests to share coordinators. There are several, and this is the index of one.
+    ShareState(u8),
+    /// For asking partition leaders about a share group's offsets.
+    ShareOffsets,
+    /// For producing the dead letters of share groups.
+    DeadLetters,
+}
+
+impl PeerConnection {
+    /// Whether the connection serves share groups.
+    pub fn is_for_share_groups(self) -> bool {
+        matches!(self, Self::ShareState(_) | Self::ShareOffsets | Self::DeadLetters)
+    }
+}
+
+/// Another broker, and one of the connections to it.
+pub type ConnectionKey = (BrokerId, PeerConnection);
+
+/// Matches a response to its request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct RequestId {
+    /// The other broker.
+    pub broker: BrokerId,
+    /// The connection to use.
+    pub connection: PeerConnection,
+    /// Greater than 0, and than the number of each earlier request on the connection.
+    pub number: u64,
+}
+
+impl RequestId {
+    /// The request's broker and connection.
+    pub fn key(self) -> ConnectionKey {
+        (self.broker, self.connection)
+    }
+}
+
+/// A request for the shell to send. It replaces any request in flight on the same connection, whose response is no
+/// longer needed.
+#[derive(Debug)]
+pub struct OutboundRequest {
+    /// The shell passes it back with the response.
+    pub id: RequestId,
+    /// The timeout for the response, in ms.
+    pub timeout_ms: u64,
+    /// The maximum size of the response, in bytes.
+    pub response_bytes_max: usize,
+    /// The shell sends it in the newest version that both brokers know.
+    pub body: PeerRequest,
+}
+
+impl Node {
+    /// Handles another broker's response, or the reason why there is none. May write to disk, and so block for a while.
+    #[doc(hidden)]
+    pub fn handle_peer_response(
+        &self,
+        id: RequestId,
+        response: Result<PeerResponse, String>,
+        now: Now,
+        out: &mut Outbox,
+    ) {
+        match id.connection {
+            PeerConnection::Records | PeerConnection::Reports => {
+                self.fetch_answered(id, typed(response), now, out);
+            }
+            PeerConnection::Verifications => {
+                self.verifications.answered(id, typed(response).ok(), now, out);
+            }
+            PeerConnection::Markers => {
+                self.markers.answered(self, id, typed(response).ok(), now, out);
+            }
+            PeerConnection::TransactionalIds => {
+                // After a failure, the warning is logged without the transactional id.
+                if let Ok(response) = typed(response) {
+                    self.blocked.answered(&response, self.facts());
+                }
+            }
+            PeerConnection::ShareState(_) => {
+                self.persister.answered(self, id, response.ok(), now, out);
+                self.end_round(out);
+            }
+            PeerConnection::ShareOffsets | PeerConnection::DeadLetters => {
+                self.share_peers.answered(self, id, response, now, out);
+                self.end_round(out);
+            }
+        }
+    }
+}
+
+/// The message inside a response. A response of another API counts as a failure.
+fn typed<R: TryFrom<PeerResponse>>(response: Result<PeerResponse, String>) -> Result<R, String> {
+    response?.try_into().map_err(|_| "the response belongs to another API".to_owned())
+}
