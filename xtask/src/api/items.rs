@@ -1,8 +1,9 @@
 //! Walks over all public paths in rustdoc's JSON of one crate, and writes a line for each promise.
 
-use super::IMPLEMENTS;
-use super::rustdoc::{Libraries, Library, identity};
+use super::names::{Names, aliases};
+use super::rustdoc::{Library, follow, identity};
 use super::text::{self, around, at, list, variant, when, word};
+use super::{IMPLEMENTS, path_of, pattern};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -18,39 +19,101 @@ pub enum Purpose {
     Record,
     /// All lines that hold, whichever of our crates defined an item when it was recorded.
     Check,
+    /// Only the names in modules, without their members.
+    Paths,
+}
+
+/// A line that is true of today's source.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub struct Promise<'j> {
+    /// The ways to write it. The first is the one to record.
+    patterns: Vec<String>,
+    pub kind: Kind,
+    /// The package that defines the item.
+    pub package: &'j str,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub enum Kind {
+    /// A re-export of another crate's item.
+    Export,
+    /// An item or a member. Only functions and constants have `old_names`: their old name may be an item of its own.
+    Item { old_names: Vec<String> },
+    /// A written or derived implementation of a trait.
+    Implementation,
+    /// A feature, a dependency, an automatic trait or `const`.
+    Property,
+}
+
+impl Promise<'_> {
+    pub fn path(&self) -> &str {
+        self.patterns.first().map_or("", |it| path_of(it))
+    }
+
+    pub fn line(&self) -> String {
+        self.patterns.first().map(|it| pattern::first(it)).unwrap_or_default()
+    }
+
+    pub fn matches(&self, line: &str) -> bool {
+        self.patterns.iter().any(|it| pattern::matches(it, line))
+    }
 }
 
 /// The public items of a library, its features, and the foreign crates whose types it shows.
-pub fn promises(libraries: &Libraries, library: &Library, purpose: Purpose) -> BTreeSet<String> {
-    let mut walk = Walk { libraries, library, purpose, via: Vec::new(), lines: BTreeSet::new() };
-    walk.exports("", walk.find(at(&library.json, "/root")));
-    let features = at(&library.package, "/features").as_object().into_iter().flatten();
-    walk.lines.extend(features.map(|(name, _)| format!("[feature] {name}")));
-    let defaults = list(&library.package, "/features/default").iter();
-    walk.lines.extend(defaults.map(|name| format!("[default] {}", word(name, ""))));
-    walk.lines
+pub fn promises<'j>(
+    names: &'j Names,
+    library: &'j Library,
+    purpose: Purpose,
+) -> BTreeSet<Promise<'j>> {
+    let mut walk = Walk::over(names, library, purpose);
+    for (name, _) in at(&library.package, "/features").as_object().into_iter().flatten() {
+        walk.add(Kind::Property, &[format!("[feature] {name}")]);
+    }
+    for name in list(&library.package, "/features/default") {
+        walk.add(Kind::Property, &[format!("[default] {}", word(name, ""))]);
+    }
+    walk.promises
+}
+
+/// Each public path in a library's modules, with the [`identity`] of its item.
+pub fn paths(names: &Names, library: &Library) -> Vec<(String, String)> {
+    Walk::over(names, library, Purpose::Paths).paths
 }
 
 struct Walk<'j> {
-    libraries: &'j Libraries,
+    names: &'j Names<'j>,
     /// Ids refer to this library.
     library: &'j Library,
     /// The libraries whose re-exports led to `library`.
     via: Vec<&'j Library>,
     purpose: Purpose,
-    lines: BTreeSet<String>,
+    promises: BTreeSet<Promise<'j>>,
+    paths: Vec<(String, String)>,
 }
 
 impl<'j> Walk<'j> {
+    fn over(names: &'j Names, library: &'j Library, purpose: Purpose) -> Self {
+        let (via, promises, paths) = Default::default();
+        let mut walk = Self { names, library, via, purpose, promises, paths };
+        walk.exports("", walk.find(at(&library.json, "/root")));
+        walk
+    }
+
+    fn add(&mut self, kind: Kind, spellings: &[String]) {
+        let patterns =
+            spellings.iter().map(|line| self.names.resolve(self.library, line)).collect();
+        self.promises.insert(Promise { patterns, kind, package: self.library.name() });
+    }
+
     fn find(&self, id: &Value) -> &'j Value {
         self.library.find(id)
     }
 
-    /// The item of another library of ours that `id` refers to.
-    fn follow(&self, id: &Value) -> Option<(&'j Library, &'j Value)> {
-        let json = &self.library.json;
-        let library = self.libraries.get(word(json, &format!("/paths/{id}/path/0")))?;
-        Some((library, library.find(library.definitions.get(&identity(json, id)?)?)))
+    /// An implementation that names a hidden item is not recorded, because any release may change that item.
+    fn is_left_out(&self, block: &Value) -> bool {
+        let members = list(block, "/items").iter().map(|id| at(self.find(id), "/inner/assoc_type"));
+        let mut ids = members.chain([block]).flat_map(text::mentioned_ids);
+        self.purpose == Purpose::Record && ids.any(|id| self.names.is_hidden(self.library, id))
     }
 
     fn within(&mut self, library: &'j Library, walk: impl FnOnce(&mut Self)) {
@@ -79,22 +142,30 @@ impl<'j> Walk<'j> {
             };
             if !self.find(id).is_null() {
                 enter(self, self.find(id));
-            } else if let Some((library, item)) = self.follow(id) {
+            } else if let Some((library, item)) = follow(self.names.libraries, self.library, id) {
                 self.within(library, |walk| enter(walk, item));
             } else {
-                self.lines
-                    .insert(format!("{path} is {}", text::last_name(word(export, "/source"))));
+                let source = pattern::reference(id, text::last_name(word(export, "/source")));
+                self.add(Kind::Export, &[format!("{path} is {source}")]);
                 self.dependencies(export);
             }
         }
     }
 
     fn export(&mut self, path: &str, item: &Value) {
-        let is_own = self.via.is_empty();
-        if !is_own || self.purpose == Purpose::Check {
-            self.lines.insert(format!("{path} is {}", word(item, "/name")));
-        }
+        let (id, is_own) = (at(item, "/id"), self.via.is_empty());
         let is_module = item.pointer("/inner/module").is_some();
+        if self.purpose == Purpose::Paths {
+            self.paths.extend(identity(&self.library.json, id).map(|it| (path.to_owned(), it)));
+            if is_module {
+                self.exports(path, item);
+            }
+            return;
+        }
+        if !is_own || self.purpose == Purpose::Check {
+            let source = pattern::reference(id, word(item, "/name"));
+            self.add(Kind::Export, &[format!("{path} is {source}")]);
+        }
         if is_own || !is_module || self.purpose == Purpose::Check {
             self.item(path, item);
         }
@@ -111,8 +182,9 @@ impl<'j> Walk<'j> {
     fn dependencies(&mut self, part: &Value) {
         for id in text::mentioned_ids(part) {
             let owner = at(&self.library.json, &format!("/paths/{id}/crate_id")).to_string();
-            self.lines
-                .extend(self.library.foreign.get(&owner).map(|it| format!("[dependency] {it}")));
+            if let Some(dependency) = self.library.foreign.get(&owner) {
+                self.add(Kind::Property, &[format!("[dependency] {dependency}")]);
+            }
         }
     }
 
@@ -123,7 +195,7 @@ impl<'j> Walk<'j> {
             "" => return,
             "function" => {
                 if at(inner, "/header/is_const") == true {
-                    self.lines.insert(format!("{path} is const"));
+                    self.add(Kind::Property, &[format!("{path} is const")]);
                 }
                 text::signature(inner) + when(inner, "/header/is_async", " async")
             }
@@ -143,7 +215,12 @@ impl<'j> Walk<'j> {
             }
             _ => text::bounds_and_type(inner),
         };
-        self.lines.insert(format!("{path} {kind}{}{details}", text::generics(inner)));
+        let can_forward = matches!(kind, "function" | "assoc_const");
+        let old_names = aliases(item).filter(|_| can_forward).map(str::to_owned).collect();
+        self.add(
+            Kind::Item { old_names },
+            &[format!("{path} {kind}{}{details}", text::generics(inner))],
+        );
         self.dependencies(inner);
         if kind == "module" {
             return self.exports(path, item);
@@ -167,8 +244,11 @@ impl<'j> Walk<'j> {
         let implementor = at(block, "/for");
         // A type of this crate lists the trait itself.
         let is_listed = !self.find(at(implementor, "/resolved_path/id")).is_null();
-        if !block.is_null() && (!is_listed || self.purpose == Purpose::Check) {
-            self.lines.insert(format!("{path} for {}", text::term(implementor)));
+        if !block.is_null()
+            && !self.is_left_out(block)
+            && (!is_listed || self.purpose == Purpose::Check)
+        {
+            self.add(Kind::Implementation, &[format!("{path} for {}", text::term(implementor))]);
             self.dependencies(implementor);
         }
     }
@@ -193,7 +273,9 @@ impl<'j> Walk<'j> {
             self.dependencies(at(self.find(id), "/inner"));
         }
         if is_open || fields.len() < ids.len() || at(shape, "/has_stripped_fields") == true {
-            self.lines.extend(fields.iter().map(|field| format!("{path}.{field}")));
+            for field in fields {
+                self.add(Kind::Item { old_names: Vec::new() }, &[format!("{path}.{field}")]);
+            }
             return " { .. }".to_owned();
         }
         around(" { ", &fields.join(", "), " }")
@@ -204,29 +286,38 @@ impl<'j> Walk<'j> {
             self.dependencies(block);
             return self.members(path, list(block, "/items"));
         }
-        let mut name = text::path(at(block, "/trait"));
+        let name = text::last_name(word(block, "/trait/path"));
         let is_automatic = at(block, "/is_synthetic") == true;
         if at(block, "/is_negative") == true
-            || UNSTABLE.contains(&name.as_str())
-            || (is_automatic && !AUTOMATIC.contains(&name.as_str()))
+            || self.is_left_out(block)
+            || UNSTABLE.contains(&name)
+            || (is_automatic && !AUTOMATIC.contains(&name))
         {
             return;
         }
-        let implementor = text::term(at(block, "/for"));
-        if !is_automatic && implementor != text::last_name(path) {
-            name += &format!(" for{} {implementor}", text::generics(block));
+        let head = format!("{path}{IMPLEMENTS}{}", text::path(at(block, "/trait")));
+        if is_automatic {
+            return self.add(Kind::Property, &[head]);
         }
-        if !is_automatic {
-            self.dependencies(block);
-        }
+        self.dependencies(block);
+        let mut types = String::new();
         for id in list(block, "/items") {
             let item = self.find(id);
             if let Some(associated) = item.pointer("/inner/assoc_type/type") {
-                name += &format!(", {} = {}", word(item, "/name"), text::term(associated));
+                types += &format!(", {} = {}", word(item, "/name"), text::term(associated));
                 self.dependencies(associated);
             }
         }
-        self.lines.insert(format!("{path}{IMPLEMENTS}{name}"));
+        let implementor = text::term(at(block, "/for"));
+        let long = format!("{head} for{} {implementor}{types}", text::generics(block));
+        // A line need not repeat the name that it begins with.
+        match pattern::matches(
+            &self.names.resolve(self.library, &implementor),
+            text::last_name(path),
+        ) {
+            true => self.add(Kind::Implementation, &[head + &types, long]),
+            false => self.add(Kind::Implementation, &[long]),
+        }
     }
 }
 

@@ -131,10 +131,30 @@ impl Library {
         Ok(Self { package: package.clone(), json, definitions, implementations, foreign })
     }
 
+    /// The name of its package.
+    pub fn name(&self) -> &str {
+        word(&self.package, "/name")
+    }
+
+    /// The name of the crate that defines an item.
+    pub fn crate_of(&self, id: &Value) -> &str {
+        word(&self.json, &format!("/paths/{id}/path/0"))
+    }
+
     /// Null for an item that is private, hidden or of another crate.
     pub fn find(&self, id: &Value) -> &Value {
         at(&self.json, &format!("/index/{id}"))
     }
+}
+
+/// The definition of the item that has this id in `from`, if one of our libraries documents it.
+pub fn follow<'j>(
+    libraries: &'j Libraries,
+    from: &Library,
+    id: &Value,
+) -> Option<(&'j Library, &'j Value)> {
+    let library = libraries.get(from.crate_of(id))?;
+    Some((library, library.find(library.definitions.get(&identity(&from.json, id)?)?)))
 }
 
 /// The kind of an item and the path of its definition. Unlike the id, they are the same in each crate's JSON.

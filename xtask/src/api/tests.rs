@@ -71,6 +71,19 @@ impl Sample {
         let faults = faults(released, &self.document().unwrap());
         faults.iter().map(|it| it.lines().nth(1).unwrap().replace("  released: ", "")).collect()
     }
+
+    /// The new documented items outside the crates `for_users`.
+    fn added(&self, released: &Listings, for_users: &[&str]) -> Vec<String> {
+        let for_users = for_users.iter().map(ToString::to_string).collect();
+        boundary::new_items(released, &self.document().unwrap(), &for_users)
+    }
+
+    #[track_caller]
+    fn assert_unchanged(&self, released: &Listings) {
+        let libraries = self.document().unwrap();
+        assert_eq!(faults(released, &libraries), NOTHING);
+        assert_eq!(boundary::new_items(released, &libraries, &BTreeSet::new()), NOTHING);
+    }
 }
 
 const UPPER: &str = "upper/src/lib.rs";
@@ -217,4 +230,144 @@ fn json_is_reused_only_while_all_inputs_are_unchanged() {
     assert!(sample.broken(&released).contains(&"Outer implements Sync".to_owned()));
     sample.package("lower", "0.1.0", "lib.doc = false").foreign_version("0.8.1");
     assert!(sample.document().err().unwrap().to_string().ends_with("lower.json"));
+}
+
+#[test]
+fn the_architecture_page_names_the_crates_for_users() {
+    let root = commands::root().unwrap();
+    let listings = read_listings(&root.join("xtask/api")).unwrap();
+    let page = std::fs::read_to_string(root.join(boundary::PAGE)).unwrap();
+    let read = |page: &str| boundary::crates_for_users(page, &listings);
+    let crates = read(&page).unwrap();
+    assert!(crates.contains("headwater-log") && !crates.contains("headwater-node"));
+    assert!(read(&page.replace("`log`", "`lag`")).unwrap_err().to_string().contains("`lag`"));
+    assert!(read("# Architecture").is_err());
+}
+
+#[test]
+#[ignore = "needs the gate's version of rustdoc"]
+fn only_a_crate_for_users_may_gain_documented_items() {
+    let sample = Sample::new("pub use lower::Opaque;", RELEASED);
+    let released = sample.record();
+    let grown = RELEASED
+        .replace("First", "First, Second")
+        .replace("hidden: i8", "hidden: i8, pub more: u8")
+        .replace("Clone,", "Clone, Default,")
+        .replace("fn write", "fn flush(&self) {} fn write")
+        .replace("pub fn get", r#"#[doc(alias = "size")] pub fn len() {} pub const fn get"#);
+    let more = r#"
+        #[doc(alias = "Plain")] #[derive(Clone)] pub struct Fresh;
+        impl Sink for u8 { fn write(&self) {} }
+    "#;
+    sample.write(LOWER, &(grown + more));
+    sample.write(UPPER, "pub use {foreign::Router, lower::{Opaque, Plain}};");
+    let new = [
+        "Fresh",
+        "Opaque.more",
+        "Opaque::len",
+        "Open::Second",
+        "Plain implements Default",
+        "Sink for u8",
+        "Sink::flush",
+    ];
+    assert_eq!(sample.added(&released, &["upper"]), new.map(|item| format!("lower: {item}")));
+    assert_eq!(sample.added(&released, &["lower"]), ["upper: Plain", "upper: Router"]);
+}
+
+const OLD_LOWER: &str = "
+    pub mod disk { #[derive(Clone)] pub struct Place(pub u8); }
+    pub mod net { pub struct Place; }
+    pub mod kept { pub struct Place; pub struct Address; }
+    pub trait Teller { fn tell(&self, at: disk::Place); }
+    impl disk::Place { pub const fn attend(&self) {} }
+    pub fn look(_: net::Place, _: kept::Place, _: kept::Address) {}
+";
+const OLD_UPPER: &str = "
+    pub use lower::{disk::Place, disk::Place as Spot, look};
+    pub struct Holder { pub at: Place, pub to: Box<dyn lower::Teller> }
+    impl lower::Teller for Holder { fn tell(&self, _: Place) {} }
+    impl From<Holder> for Place { fn from(it: Holder) -> Self { it.at } }
+";
+const NEW_LOWER: &str = r#"
+    pub mod disk { #[doc(alias = "Place")] #[derive(Clone)] pub struct Position(pub u8); pub use Position as Place; }
+    pub mod net { #[doc(alias = "Place")] pub struct Address; pub use Address as Place; }
+    pub mod kept { pub struct Place; pub struct Address; }
+    #[doc(alias = "Teller")] pub trait Listener { fn tell(&self, at: disk::Position); }
+    impl disk::Position { #[doc(alias = "attend")] pub const fn poll(&self) {} }
+    mod compat { impl crate::disk::Position { pub const fn attend(&self) {} } }
+    #[doc(alias = "look")] pub fn check(_: net::Address, _: kept::Place, _: kept::Address) {}
+    pub use {Listener as Teller, check as look};
+"#;
+const NEW_UPPER: &str = "
+    pub use lower::disk::{Position, Position as Place, Position as Spot};
+    pub use lower::{check, check as look};
+    pub struct Holder { pub at: Position, pub to: Box<dyn lower::Listener> }
+    impl lower::Listener for Holder { fn tell(&self, _: Position) {} }
+    impl From<Holder> for Position { fn from(it: Holder) -> Self { it.at } }
+";
+
+/// The workspace after the renames, and its listings from before.
+fn renamed() -> (Sample, Listings) {
+    let sample = Sample::new(OLD_UPPER, OLD_LOWER);
+    let released = sample.record();
+    sample.write(UPPER, NEW_UPPER).write(LOWER, NEW_LOWER);
+    (sample, released)
+}
+
+#[test]
+#[ignore = "needs the gate's version of rustdoc"]
+fn a_renamed_item_is_checked_under_its_old_name() {
+    let (sample, released) = renamed();
+    sample.assert_unchanged(&released);
+    let look = "look function(Place, Place, Address)";
+    for (old, new, broken) in [
+        ("pub use Position as Place;", "", "disk::Place struct { 0: u8 }"),
+        ("pub const fn attend", "const fn attend", "Place::attend function(self: &Self)"),
+        ("pub u8", "pub u16", "Place struct { 0: u8 }"),
+        ("_: net::Address", "_: kept::Address", look),
+        ("_: kept::Address", "_: net::Address", look),
+    ] {
+        let found = sample.write(LOWER, &NEW_LOWER.replace(old, new)).broken(&released);
+        assert!(found.iter().any(|line| line == broken), "{old}: {found:?}");
+    }
+    sample.write(LOWER, &NEW_LOWER.replace(r#"#[doc(alias = "attend")]"#, ""));
+    assert_eq!(sample.added(&released, &["upper"]), ["lower: disk::Place::poll"]);
+}
+
+#[test]
+#[ignore = "needs the gate's version of rustdoc"]
+fn both_names_must_stay_after_the_next_release() {
+    let (sample, mut released) = renamed();
+    add_items(&mut released, &sample.document().unwrap());
+    sample.assert_unchanged(&released);
+    assert_eq!(released["upper"].iter().filter(|it| it.starts_with("Holder struct")).count(), 1);
+    for (gone, broken) in [("check,", "check is check"), ("check as look", "look is look")] {
+        let found = sample.write(UPPER, &NEW_UPPER.replace(gone, "")).broken(&released);
+        assert!(found.iter().any(|line| line == broken), "{gone}: {found:?}");
+    }
+}
+
+#[test]
+#[ignore = "needs the gate's version of rustdoc"]
+fn a_hidden_type_may_take_over_the_name_of_a_released_type_but_not_its_uses() {
+    let upper = "pub use lower::Effect; pub fn run(_: Effect) {}";
+    let sample =
+        Sample::new(upper, "#[derive(Clone)] pub struct Effect; pub fn push(_: Effect) {}");
+    let released = sample.record();
+    let lower = "
+        mod compat { #[derive(Clone)] pub struct ReleasedEffect; }
+        mod open { pub struct Effect; pub trait Carry {} }
+        #[doc(hidden)] pub mod internal { pub use crate::open::{Carry, Effect}; }
+        pub use compat::ReleasedEffect as Effect;
+        use compat::ReleasedEffect as Closed;
+        impl From<Closed> for open::Effect { fn from(_: Closed) -> Self { Self } }
+        impl From<open::Effect> for Closed { fn from(_: open::Effect) -> Self { Self } }
+        impl open::Carry for Closed {}
+        pub fn push(_: Closed) {}
+    ";
+    sample.write(LOWER, lower).assert_unchanged(&released);
+    assert_eq!(sample.record(), released);
+    sample.write(LOWER, &lower.replace("push(_: Closed", "push(_: open::Effect"));
+    sample.write(UPPER, &upper.replace("_: Effect", "_: lower::internal::Effect"));
+    assert_eq!(sample.broken(&released), ["push function(Effect)", "run function(Effect)"]);
 }

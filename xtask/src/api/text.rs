@@ -1,7 +1,9 @@
 //! Writes the types and signatures of rustdoc's JSON as Rust does.
 //!
 //! A type has only its last name, and a parameter has none, because a move or a renamed parameter breaks no program.
+//! That name is written as a [`pattern::reference`].
 
+use super::pattern;
 use serde_json::Value;
 
 pub fn at<'v>(value: &'v Value, pointer: &str) -> &'v Value {
@@ -93,7 +95,8 @@ pub fn last_name(path: &str) -> &str {
 }
 
 pub fn path(value: &Value) -> String {
-    format!("{}{}", last_name(word(value, "/path")), term(at(value, "/args")))
+    pattern::reference(at(value, "/id"), last_name(word(value, "/path")))
+        + &term(at(value, "/args"))
 }
 
 pub fn signature(function: &Value) -> String {
