@@ -14,7 +14,7 @@
 use crate::arguments::Arguments;
 use crate::brokers::{Broker, Kind, built, new_folder};
 use crate::commands;
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -91,7 +91,7 @@ fn write_platform(format: &str, platform: &Path) -> Result<()> {
     let mut test = commands::cargo(&["test", "--workspace", "--test", "program", "--"])?;
     test.args(["--ignored", "old_data::each_scenario_starts_from_nothing"]);
     test.env("OLD_DATA_PLATFORM", std::path::absolute(platform)?).env("OLD_DATA_OUT", out.path());
-    commands::run(&mut test)?;
+    run_tests(&mut test)?;
     pack(out.path(), "platform", format)
 }
 
@@ -106,8 +106,17 @@ fn write_cluster(format: &str, broker: &Path, cli: &Path) -> Result<()> {
     let mut test = commands::cargo(&["test", "--workspace", "--test", "old_data", "--"])?;
     test.arg("scenarios::each_scenario_starts_from_nothing").env("OLD_DATA_OUT", out.path());
     test.env("OLD_DATA_BROKER", std::path::absolute(broker)?);
-    commands::run(test.env("OLD_DATA_CLI", std::path::absolute(cli)?))?;
+    run_tests(test.env("OLD_DATA_CLI", std::path::absolute(cli)?))?;
     pack(out.path(), "cli", format)
+}
+
+/// Fails if the filter matches no test. Cargo accepts that, and the archive would lack the scenarios.
+fn run_tests(test: &mut Command) -> Result<()> {
+    let mut list = commands::cargo(&[])?;
+    list.args(test.get_args()).arg("--list").stderr(Stdio::inherit());
+    let has_tests = commands::output(&mut list)?.contains(": test");
+    ensure!(has_tests, "`{}` matches no test", commands::show(test));
+    commands::run(test)
 }
 
 /// Archives the contents of `directory` for the tests of `bins/PROGRAM`.
