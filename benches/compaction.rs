@@ -13,7 +13,7 @@ use headwater_log::{
     RealDisk, Taken,
 };
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord};
-use headwater_types::{LeaderEpoch, PartitionIndex, Uuid};
+use headwater_types::{LeaderEpoch, PartitionIndex, SplitMix64, Uuid};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Instant;
@@ -64,15 +64,11 @@ fn sync(log: &mut Log, disk: &dyn Disk) {
 
 fn write(log: &mut Log, disk: &dyn Disk, bytes: u64, keys: u64, batch: usize) {
     let value = vec![b'v'; 1000];
-    let mut random = 0x9e37_79b9_7f4a_7c15u64;
+    let mut random = SplitMix64::new(1);
     while log.size_bytes() < bytes {
         let mut builder = BatchBuilder::with_capacity(BatchOptions::default(), batch * 1_100);
         for _ in 0..batch {
-            // xorshift64
-            random ^= random << 13;
-            random ^= random >> 7;
-            random ^= random << 17;
-            let key = format!("key-{:016}", random % keys);
+            let key = format!("key-{:016}", random.draw() % keys);
             let (key, value) = (Some(key.as_bytes()), Some(value.as_slice()));
             let record = NewRecord { timestamp: NOW_MS, key, value, ..NewRecord::default() };
             builder.push(record).unwrap();

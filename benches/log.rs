@@ -9,7 +9,7 @@ use headwater_log::{
     RealDisk,
 };
 use headwater_protocol::records::{BatchBuilder, BatchOptions, NewRecord, ValidBatch};
-use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, Uuid};
+use headwater_types::{EndOffset, LeaderEpoch, Offset, PartitionIndex, SplitMix64, Uuid};
 use std::hint::black_box;
 use std::sync::Arc;
 
@@ -96,17 +96,16 @@ fn read(criterion: &mut Criterion) {
         });
     });
     group.bench_function("random_64k", |bencher| {
-        let mut at = 1u64;
+        let mut random = SplitMix64::new(1);
         bencher.iter(|| {
-            at = at.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            log.read(Offset((at >> 33) as i64 % end.0), limit(64 << 10)).unwrap()
+            log.read(Offset((random.draw() >> 1) as i64 % end.0), limit(64 << 10)).unwrap()
         });
     });
     group.bench_function("random_64k_into_memory", |bencher| {
-        let mut at = 1u64;
+        let mut random = SplitMix64::new(1);
         bencher.iter(|| {
-            at = at.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            let read = log.read(Offset((at >> 33) as i64 % end.0), limit(64 << 10)).unwrap();
+            let read =
+                log.read(Offset((random.draw() >> 1) as i64 % end.0), limit(64 << 10)).unwrap();
             read.slices
                 .into_iter()
                 .map(|slice| match slice {

@@ -11,7 +11,7 @@ use headwater_history::{
     History, Key, Micro, Misuse, Operation, Options, Outcome, Process, Record, Seen, Start, Value,
     check,
 };
-use headwater_types::Offset;
+use headwater_types::{Offset, SplitMix64};
 use std::time::Instant;
 
 const PARTITIONS: usize = 64;
@@ -41,7 +41,7 @@ struct Logs {
     positions: Vec<Vec<usize>>,
     ends: Vec<i64>,
     time: u64,
-    next: u64,
+    random: SplitMix64,
 }
 
 impl Logs {
@@ -79,8 +79,7 @@ impl Logs {
 
     /// A pseudo-random number below `end`.
     fn some(&mut self, end: usize) -> usize {
-        self.next = self.next.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695);
-        (self.next >> 33) as usize % end
+        self.random.draw() as usize % end
     }
 
     fn tick(&mut self) -> u64 {
@@ -96,7 +95,7 @@ fn build(operations: usize) -> Result<History, Misuse> {
         positions: vec![vec![0; PARTITIONS]; 2 * CONSUMERS + 2],
         ends: vec![0; PARTITIONS],
         time: 0,
-        next: 7,
+        random: SplitMix64::new(7),
     };
     let mut values = 0;
     let mut value = || {

@@ -211,11 +211,8 @@ mod tests {
 
     #[test]
     fn components_are_those_of_mutual_reachability() {
-        let mut state = 7_u64;
-        let mut random = |below: u32| {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-            (state >> 33) as u32 % below
-        };
+        let mut numbers = headwater_types::SplitMix64::new(7);
+        let mut random = |below: u32| numbers.draw() as u32 % below;
         for _ in 0..500 {
             let nodes = 2 + random(9);
             let edges: Vec<_> = (0..random(24)).map(|_| (random(nodes), random(nodes))).collect();

@@ -11,6 +11,7 @@ use headwater_protocol::records::{
 };
 use headwater_protocol::wire::{MEMORY_BASE_BYTES, MEMORY_FACTOR, Reader};
 use headwater_protocol::{Message, for_each_api, messages};
+use headwater_types::SplitMix64;
 use stats_alloc::{INSTRUMENTED_SYSTEM, Region, StatsAlloc};
 use std::alloc::System;
 
@@ -64,14 +65,9 @@ fn memory_is_bounded() {
 fn hostile_frames() {
     // Frames that try to maximise allocation: all ones, all twos (one element or character each), huge non-compact
     // counts, and random bytes.
-    let mut state = 1u64;
-    let mut noise = |limit: u64| {
-        let mut byte = || {
-            state = state.wrapping_mul(6364136223846793005).wrapping_add(1442695040888963407);
-            ((state >> 33) % limit) as u8
-        };
-        (0..20_000).map(|_| byte()).collect::<Bytes>()
-    };
+    let mut random = SplitMix64::new(1);
+    let mut noise =
+        |limit: u64| (0..20_000).map(|_| (random.draw() % limit) as u8).collect::<Bytes>();
     let mut frames = vec![
         Bytes::from_static(&[0x7f; 12]),
         Bytes::from(vec![0; 100_000]),

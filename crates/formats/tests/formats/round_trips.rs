@@ -6,6 +6,7 @@ use headwater_formats::internal::JsonForm;
 use headwater_formats::json::normalize;
 use headwater_formats::{Codec, Decimal};
 use headwater_schemas::{ParsedSchema, SchemaType};
+use headwater_types::SplitMix64;
 use prost::Message;
 use prost_reflect::{DynamicMessage, SerializeOptions};
 use serde_json::{Map, Value, json};
@@ -15,15 +16,11 @@ const SCHEMAS_COUNT: u64 = 40;
 const VALUES_COUNT: usize = 8;
 const FORMS: [JsonForm; 3] = [JsonForm::Readable, JsonForm::Standard, JsonForm::Confluent];
 
-/// SplitMix64.
-struct Random(u64);
+struct Random(SplitMix64);
 
 impl Random {
     fn bits(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.0.draw()
     }
 
     fn below(&mut self, end: usize) -> usize {
@@ -172,7 +169,7 @@ fn avro_body(random: &mut Random, schema: &Value, out: &mut Vec<u8>) {
 #[test]
 fn an_avro_body_comes_back_with_its_bytes() {
     for seed in 0..SCHEMAS_COUNT * 4 {
-        let random = &mut Random(seed);
+        let random = &mut Random(SplitMix64::new(seed));
         let schema = avro_record(random, 0);
         let parsed = ParsedSchema::parse(SchemaType::Avro, &schema.to_string(), &[]).unwrap();
         let codec = Codec::new(&parsed).unwrap_or_else(|error| panic!("{schema}: {error}"));
@@ -191,7 +188,7 @@ fn an_avro_body_comes_back_with_its_bytes() {
 #[test]
 fn an_integer_without_a_wrapper_keeps_its_value_in_any_union() {
     for seed in 0..SCHEMAS_COUNT {
-        let random = &mut Random(seed);
+        let random = &mut Random(SplitMix64::new(seed));
         let mut branches = ["int", "long", "float", "double"];
         for end in 1..branches.len() {
             branches.swap(end, random.below(end + 1));
@@ -303,7 +300,7 @@ fn protobuf_value(random: &mut Random, kind: &str, inner: &Fields, depth: usize)
 #[test]
 fn protobuf_agrees_with_prost_reflect_in_both_directions() {
     for seed in 0..SCHEMAS_COUNT {
-        let random = &mut Random(seed);
+        let random = &mut Random(SplitMix64::new(seed));
         let (outer, inner) = (protobuf_fields(random), protobuf_fields(random));
         let text = format!(
             "syntax = 'proto3'; {} {} enum E {{ A = 0; B = 1; C = -1; }} \
@@ -395,7 +392,7 @@ fn json_record(random: &mut Random, schema: &Value) -> (Value, Value) {
 #[test]
 fn a_json_record_keeps_its_values_and_gains_only_defaults() {
     for seed in 0..SCHEMAS_COUNT {
-        let random = &mut Random(seed);
+        let random = &mut Random(SplitMix64::new(seed));
         let schema = json_object(random, 0);
         let parsed = ParsedSchema::parse(SchemaType::Json, &schema.to_string(), &[]).unwrap();
         let codec = Codec::new(&parsed).unwrap();

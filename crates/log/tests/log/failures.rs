@@ -2,6 +2,7 @@
 
 use crate::common::*;
 use headwater_log::*;
+use headwater_types::SplitMix64;
 use headwater_types::*;
 use std::io::ErrorKind;
 
@@ -139,16 +140,11 @@ fn no_failed_operation_loses_acknowledged_records() {
 
 /// Decides the fate of each pending effect from a seed.
 fn by_seed(seed: u64) -> impl FnMut(&PendingEffect) -> Fate {
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    move |_| {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        match state >> 61 {
-            0..=2 => Fate::Lost,
-            3 => Fate::Cut((state >> 20) as usize % 400),
-            _ => Fate::Kept,
-        }
+    let mut random = SplitMix64::new(seed);
+    move |_| match random.draw() % 8 {
+        0..=2 => Fate::Lost,
+        3 => Fate::Cut(random.draw() as usize % 400),
+        _ => Fate::Kept,
     }
 }
 

@@ -2,6 +2,7 @@
 
 use crate::*;
 use headwater_formats::Decimal;
+use headwater_types::SplitMix64;
 use std::collections::BTreeMap;
 
 #[tokio::test]
@@ -13,13 +14,12 @@ async fn the_table_is_as_if_each_change_had_run_alone() {
 pub async fn changes_keep_their_order<S>(db: &Database<S>) {
     db.clear().await;
     let mut task = db.task(UPSERT).await;
-    let (mut model, mut seed) = (BTreeMap::new(), 7u32);
+    let (mut model, mut random) = (BTreeMap::new(), SplitMix64::new(7));
     for batch in 0..4 {
         let mut records = Vec::new();
         for step in 0..1000 {
-            seed = seed.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
-            let id = i32::try_from(seed >> 27).unwrap();
-            if (seed >> 8) % 5 == 0 {
+            let id = i32::try_from(random.draw() % 32).unwrap();
+            if random.draw().is_multiple_of(5) {
                 model.remove(&id);
                 records.push(tombstone(id));
             } else {

@@ -1,6 +1,7 @@
 //! Transactions that commit after a row with a later key.
 
 use crate::harness::{ALL, Database};
+use headwater_types::SplitMix64;
 use std::time::Duration;
 
 /// The task must wait for the writer that `begin` leaves open, and then send both rows.
@@ -92,18 +93,18 @@ async fn interleaved_writers_and_restarts_give_each_committed_row_once() {
             writer.run("begin").await;
         }
         // The pace only spreads the writes over many polls.
-        let (mut seed, mut pace) = (55_usize, tokio::time::interval(Duration::from_millis(15)));
+        let (mut random, mut pace) =
+            (SplitMix64::new(55), tokio::time::interval(Duration::from_millis(15)));
         for round in 0..3 {
             let work = async {
                 for step in 0..60 {
                     pace.tick().await;
-                    seed = (seed * 1_103_515_245 + 12_345) % (1 << 31);
-                    let sql = match (seed >> 8) % 8 {
+                    let sql = match random.draw() % 8 {
                         0 => "rollback; begin".to_owned(),
                         1..=3 => "commit; begin".to_owned(),
                         _ => format!("insert into t (name) values ('{round}-{step}')"),
                     };
-                    writers[(seed >> 16) % 3].run(&sql).await;
+                    writers[random.draw() as usize % 3].run(&sql).await;
                 }
             };
             worker.during(work).await;

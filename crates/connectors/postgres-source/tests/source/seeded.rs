@@ -4,21 +4,18 @@
 
 use crate::harness::{Database, Worker, encode, json};
 use headwater_connector::Json;
+use headwater_types::SplitMix64;
 use std::collections::{BTreeMap, BTreeSet};
 
 const ROUNDS: usize = 10;
 const ACTIONS_PER_ROUND: usize = 12;
 const KEYS: usize = 12;
 
-/// SplitMix64.
-struct Random(u64);
+struct Random(SplitMix64);
 
 impl Random {
     fn below(&mut self, bound: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % bound as u64) as usize
+        (self.0.draw() % bound as u64) as usize
     }
 }
 
@@ -194,7 +191,8 @@ async fn round(database: &Database, worker: &Worker<'_>, script: &mut Script) {
 async fn run(seed: u64) -> bool {
     println!("POSTGRES_SEEDS={seed}..{}", seed + 1);
     let database = Database::start(&[]).await;
-    let mut script = Script { random: Random(seed), tables: Vec::new(), serial: 0 };
+    let mut script =
+        Script { random: Random(SplitMix64::new(seed)), tables: Vec::new(), serial: 0 };
     for _ in 0..3 {
         database.run(&script.create()).await;
     }

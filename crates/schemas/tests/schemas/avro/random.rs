@@ -3,16 +3,17 @@
 //! Each type draws its parts from a seed of its own. A second source of numbers, the noise, changes
 //! a few choices, so two schemas from one seed differ only in those places.
 
-#[derive(Clone, Copy)]
-struct Dice(u64);
+use headwater_types::SplitMix64;
+
+struct Dice(SplitMix64);
 
 impl Dice {
-    /// SplitMix64.
+    fn new(seed: u64) -> Self {
+        Self(SplitMix64::new(seed))
+    }
+
     fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
+        self.0.draw()
     }
 
     fn below(&mut self, count: usize) -> usize {
@@ -22,11 +23,11 @@ impl Dice {
 
 /// A reader's and a writer's schema.
 pub fn pair(seed: u64) -> [String; 2] {
-    let mut dice = Dice(seed);
+    let mut dice = Dice::new(seed);
     let (shape, rarity) = (dice.next(), [16, 32, 64, 100][dice.below(4)]);
     [0, 1].map(|_| {
-        let mut author = Author { noise: Dice(dice.next()), rarity, defined: Vec::new() };
-        author.draw(Dice(shape), 0, "", false).text
+        let mut author = Author { noise: Dice::new(dice.next()), rarity, defined: Vec::new() };
+        author.draw(Dice::new(shape), 0, "", false).text
     })
 }
 
@@ -123,7 +124,7 @@ impl Author {
         let mut branches: Vec<Drawn> = Vec::new();
         for _ in 0..self.choose(&mut dice, 5) {
             let known = self.defined.len();
-            let branch = self.draw(Dice(dice.next()), depth + 1, namespace, true);
+            let branch = self.draw(Dice::new(dice.next()), depth + 1, namespace, true);
             if self.is_changed() || branches.iter().any(|other| other.key == branch.key) {
                 self.defined.truncate(known);
             } else {
@@ -186,7 +187,7 @@ impl Author {
     fn fields(&mut self, mut dice: Dice, depth: usize, namespace: &str) -> Vec<String> {
         let mut fields = Vec::new();
         for _ in 0..dice.below(5) + usize::from(depth == 0) {
-            let mut dice = Dice(dice.next());
+            let mut dice = Dice::new(dice.next());
             if self.is_changed() {
                 continue;
             }
@@ -198,7 +199,7 @@ impl Author {
                 (true, _) => format!(r#""aliases":["{usual}"],"name":"{usual}x""#),
             };
             head += [r#","order":"DESCENDING""#, r#","p":[1],"doc":"""#, "", ""][dice.below(4)];
-            let inner = self.draw(Dice(dice.next()), depth + 1, namespace, false);
+            let inner = self.draw(Dice::new(dice.next()), depth + 1, namespace, false);
             if let Some(default) = inner.default.filter(|_| self.choose(&mut dice, 2) == 0) {
                 let default = if self.is_changed() { "7" } else { &default };
                 head += &format!(r#","default":{default}"#);
