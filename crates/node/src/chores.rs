@@ -60,9 +60,13 @@ impl Node {
         // Until the broker has registered, its metadata may be stale.
         let is_registered = self.is_registered(&view.image);
         let mut review = self.begin_review(view, now);
-        let visits_idle =
-            self.chores.0.lock().count_tick(review.is_none() && view.image.broker_count() > 1);
-        self.unsynced.review(self.folders(), out, |listed, out| {
+        let visits_idle = self
+            .storage
+            .maintenance
+            .0
+            .lock()
+            .count_tick(review.is_none() && view.image.broker_count() > 1);
+        self.storage.unsynced.review(self.folders(), out, |listed, out| {
             let mut wanted = BTreeSet::new();
             for (id, partition) in &view.partitions {
                 let is_listed = listed.contains(&id.topic);
@@ -102,7 +106,7 @@ impl Node {
 
     /// Reports the log directories of replicas for which the controller has another one on record (KIP-858).
     fn tell_directories(&self, mut replicas: Vec<ReplicaDirectory>, now: Now, out: &mut Outbox) {
-        let told_ms = &mut self.chores.0.lock().directories_told_ms;
+        let told_ms = &mut self.storage.maintenance.0.lock().directories_told_ms;
         let is_recent = |at_ms| now.monotonic_ms.saturating_sub(at_ms) < TELL_DIRECTORIES_EVERY_MS;
         if replicas.is_empty() || told_ms.is_some_and(is_recent) {
             return;
@@ -116,7 +120,7 @@ impl Node {
     }
 
     fn discard(&self, mut partitions: Vec<Arc<Partition>>, now: Now, out: &mut Outbox) {
-        let discarding = &mut self.chores.0.lock().discarding;
+        let discarding = &mut self.storage.maintenance.0.lock().discarding;
         if partitions.is_empty() || discarding.strong_count() > 0 {
             return;
         }
@@ -135,7 +139,7 @@ impl Node {
         if self.is_registered(&old.image) {
             return;
         }
-        let left_over = &mut self.chores.0.lock().left_over;
+        let left_over = &mut self.storage.maintenance.0.lock().left_over;
         for folder in self.folders() {
             for found in folder.log_folder().found() {
                 let is_news = |id: &_| image.was_deleted(*id) && !old.image.was_deleted(*id);
@@ -176,7 +180,7 @@ impl Node {
         if !self.is_registered(&self.view().image) {
             return Ok(());
         }
-        if !std::mem::replace(&mut self.chores.0.lock().has_listed_strays, true) {
+        if !std::mem::replace(&mut self.storage.maintenance.0.lock().has_listed_strays, true) {
             self.folders().iter().for_each(|folder| self.list_strays(folder));
         }
         let errors = self.folders().iter().filter_map(|folder| self.remove_damaged(folder).err());

@@ -74,7 +74,7 @@ impl Node {
         let is_alone = image.brokers().nth(1).is_none();
         // The controller rejects ISR changes from a broker that is fenced or about to stop.
         let me = image.broker(self.me()).filter(|me| me.is_active() && !is_alone);
-        let me = me.filter(|_| self.in_sync.begin(now.monotonic_ms))?;
+        let me = me.filter(|_| self.replication.isr_checks.begin(now.monotonic_ms))?;
         let limits = InSyncLimits {
             silence_max_ms: view.settings.broker_session_timeout_ms,
             lag_max_ms: view.settings.replica_lag_time_max_ms,
@@ -88,7 +88,7 @@ impl Node {
     /// Sends the proposed ISR changes to the controller.
     pub(crate) fn end_review(&self, review: InSyncReview<'_>, now: Now, out: &mut Outbox) {
         if !review.command.partitions.is_empty() {
-            self.in_sync.0.lock().asked_ms = Some(now.monotonic_ms);
+            self.replication.isr_checks.0.lock().asked_ms = Some(now.monotonic_ms);
             out.alter_partition(review.command);
         }
     }
@@ -101,7 +101,7 @@ impl Node {
         outcome: OpenOutcome,
         out: &mut Outbox,
     ) {
-        self.in_sync.0.lock().asked_ms = None;
+        self.replication.isr_checks.0.lock().asked_ms = None;
         let results = match outcome {
             Ok(OpenReply::Plain(CommandReply::PartitionsAltered(results))) => results,
             Ok(_) | Err(_) => Vec::new(),

@@ -11,7 +11,7 @@ impl Node {
     /// The state that the shell's mirror tasks share with requests.
     #[doc(hidden)]
     pub fn mirror_board(&self) -> &MirrorBoard {
-        &self.mirror_board
+        &self.replication.mirrors
     }
 
     /// The source's transactions that were aborted since the last call. The operator should be warned of them.
@@ -22,9 +22,9 @@ impl Node {
 
     /// Applies a new metadata image.
     pub(crate) fn follow_mirrors(&self, old: &Image, new: &Image) {
-        self.producer_ids.drop_block_below(new.early_producer_ids_end());
+        self.clients.producer_ids.drop_block_below(new.early_producer_ids_end());
         if old.mirrors().chain(new.mirrors()).next().is_some() {
-            self.mirror_board.notify();
+            self.replication.mirrors.notify();
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The broker without sockets, threads or clock.
 //!
-//! The state that all workers share: the metadata image, the local partitions, the fetch sessions and the producer ids.
+//! The state that all workers share: the metadata image, the local partitions and the seven subsystems.
 //! Requests enter through a [`Worker`](crate::Worker). Other inputs (a committed image, a completed sync, a tick) enter
 //! through the methods here.
 
@@ -9,51 +9,30 @@ mod closing;
 mod upkeep;
 
 use crate::authorizer::Authorizer;
-use crate::chores::Chores;
-use crate::cleaning::Cleaners;
-use crate::coordinators::Coordinator;
+use crate::clients::ClientSubsystem;
 use crate::facts::{Fact, Facts};
-use crate::fetch_session::FetchSessions;
-use crate::fetchers::{self, Fetchers};
+use crate::fetchers;
 use crate::folder::Folder;
-use crate::groups::{self, GroupStatuses, MemberIds};
-use crate::in_sync::InSyncReviews;
-use crate::mirror_board::MirrorBoard;
-use crate::moves::Moves;
+use crate::groups::{self, GroupStatuses, GroupSubsystem};
 use crate::outbox::Outbox;
-use crate::partition::{Partition, UnreadCache};
+use crate::partition::Partition;
 use crate::placement::Folders;
-use crate::preferred_leaders::LeadershipReviews;
-use crate::producer_ids::ProducerIds;
 use crate::quorum::{QuorumSource, QuorumStatus};
-use crate::quotas::Meters;
-use crate::refused_batches::RefusedBatches;
-use crate::remote_tier::TierSlot;
-use crate::replica_session::ReplicaSessions;
-use crate::replication_throttle::ReplicationThrottle;
+use crate::replication::ReplicationSubsystem;
 use crate::request_counts::RequestCounts;
-use crate::rights::Rights;
-use crate::schemas::SchemaValidation;
-use crate::scrubbing::Scrubber;
+use crate::security::SecuritySubsystem;
 use crate::settings::{NetworkSettings, layers};
-use crate::share::Shares;
-use crate::share_state::{Persister, SharePeers, StateUpkeep};
-use crate::sync_waits::WaitingProducers;
-use crate::token_expiry::TokenExpiry;
-use crate::transactions::{BlockedPartitions, MarkerQueue, TransactionCounters, Verifications};
-use crate::unsynced::UnsyncedTopics;
+use crate::share::ShareSubsystem;
+use crate::storage::StorageSubsystem;
+use crate::transactions::TransactionSubsystem;
 use arc_swap::ArcSwap;
-use headwater_group::internal::GroupCoordinator;
 use headwater_log::{Completion, LogIdentity};
 use headwater_metadata::config::{BrokerConfig, ServerConfig};
 use headwater_metadata::image::{BrokerImage, Image, TopicImage};
 use headwater_protocol::extension::WaitingProducer;
-use headwater_share::internal::ShareStates;
-use headwater_transaction::Transactions;
 use headwater_types::{BrokerId, Now, PartitionIndex, TopicId, TopicPartition, Uuid};
 use parking_lot::Mutex;
 use rpds::RedBlackTreeMapSync;
-use std::sync::atomic::AtomicI64;
 use std::sync::{Arc, OnceLock};
 
 /// The inputs for starting a node.
@@ -98,49 +77,21 @@ impl View {
 pub struct Node {
     me: BrokerId,
     server: Arc<ServerConfig>,
-    pub(crate) folders: Folders,
-    pub(crate) rights: Arc<Rights>,
+    incarnation: OnceLock<Uuid>,
     quorum: Arc<dyn QuorumSource>,
     view: ArcSwap<View>,
     /// Held while a new view is made, so that images are applied one after the other.
     applying: Mutex<()>,
-    pub(crate) sessions: FetchSessions,
-    pub(crate) replica_sessions: ReplicaSessions,
-    pub(crate) leader_throttle: ReplicationThrottle,
-    pub(crate) meters: Mutex<Meters>,
-    pub(crate) producer_ids: Arc<ProducerIds>,
-    pub(crate) refused_batches: RefusedBatches,
-    pub(crate) schemas: SchemaValidation,
-    pub(crate) waiting_producers: WaitingProducers,
-    pub(crate) groups: Coordinator<GroupCoordinator>,
-    pub(crate) member_ids: MemberIds,
-    pub(crate) transactions: Coordinator<Transactions>,
-    pub(crate) verifications: Verifications,
-    pub(crate) markers: MarkerQueue,
-    pub(crate) blocked: BlockedPartitions,
-    pub(crate) transaction_counters: TransactionCounters,
-    pub(crate) shares: Shares,
-    pub(crate) share_states: Coordinator<ShareStates>,
-    pub(crate) share_upkeep: StateUpkeep,
-    pub(crate) persister: Persister,
-    pub(crate) share_peers: SharePeers,
-    facts: Arc<Facts>,
-    pub(crate) fetchers: Arc<Fetchers>,
-    pub(crate) in_sync: InSyncReviews,
-    pub(crate) leadership: LeadershipReviews,
-    pub(crate) moves: Arc<Moves>,
-    pub(crate) chores: Chores,
-    pub(crate) mirror_board: MirrorBoard,
-    pub(crate) tier: Arc<TierSlot>,
-    pub(crate) unsynced: UnsyncedTopics,
-    token_expiry: TokenExpiry,
-    scrubber: Arc<Scrubber>,
-    unread_cache: Arc<UnreadCache>,
-    cleaners: Arc<Cleaners>,
-    requests: RequestCounts,
-    incarnation: OnceLock<Uuid>,
-    /// The wall clock time of the last tick or retention pass.
-    wall_ms: AtomicI64,
+    events: Arc<Facts>,
+
+    // New state belongs in one of these. Each has a directory, whose `mod.rs` describes it.
+    pub(crate) clients: ClientSubsystem,
+    pub(crate) security: SecuritySubsystem,
+    pub(crate) storage: StorageSubsystem,
+    pub(crate) replication: ReplicationSubsystem,
+    pub(crate) groups: GroupSubsystem,
+    pub(crate) transactions: TransactionSubsystem,
+    pub(crate) shares: ShareSubsystem,
 }
 
 /// A broker that was stopped cleanly has synced everything; one that is simply dropped has not.
@@ -157,17 +108,20 @@ impl Node {
     pub fn new(start: NodeStart) -> Self {
         let image = Arc::new(Image::default());
         let settings = Arc::new(BrokerConfig::resolve(layers(&start.server, &image, start.me)));
-        let folders = Folders::new(start.folders, start.server.log_dirs.clone());
-        let facts = Arc::<Facts>::default();
+        let log_dirs = Folders::new(start.folders, start.server.log_dirs.clone());
+        let events = Arc::<Facts>::default();
         Self {
+            clients: ClientSubsystem::new(&settings, start.seed),
+            security: SecuritySubsystem::new(&start.server, start.authorizer),
+            storage: StorageSubsystem::new(log_dirs, &settings, start.seed, &events),
+            replication: ReplicationSubsystem::default(),
+            groups: GroupSubsystem::new(start.seed, &events),
+            transactions: TransactionSubsystem::new(&events),
+            shares: ShareSubsystem::new(&events),
             me: start.me,
-            rights: Arc::new(Rights::new(&start.server, start.authorizer)),
             server: start.server,
-            unsynced: UnsyncedTopics::new(folders.all()),
-            folders,
+            incarnation: OnceLock::new(),
             quorum: start.quorum,
-            sessions: FetchSessions::new(settings.fetch_session_slots, start.seed),
-            tier: Arc::new(TierSlot::new(settings.remote_task_interval_ms)),
             view: ArcSwap::from_pointee(View {
                 image,
                 partitions: RedBlackTreeMapSync::new_sync(),
@@ -176,39 +130,7 @@ impl Node {
                 settings,
             }),
             applying: Mutex::new(()),
-            meters: Mutex::default(),
-            leader_throttle: ReplicationThrottle::default(),
-            replica_sessions: ReplicaSessions::default(),
-            producer_ids: Arc::default(),
-            refused_batches: RefusedBatches::default(),
-            schemas: SchemaValidation::default(),
-            waiting_producers: WaitingProducers::default(),
-            groups: Coordinator::new(Arc::clone(&facts)),
-            member_ids: MemberIds::new(start.seed),
-            transactions: Coordinator::new(Arc::clone(&facts)),
-            verifications: Verifications::default(),
-            markers: MarkerQueue::default(),
-            blocked: BlockedPartitions::default(),
-            transaction_counters: TransactionCounters::default(),
-            shares: Shares::default(),
-            share_states: Coordinator::new(Arc::clone(&facts)),
-            share_upkeep: StateUpkeep::default(),
-            persister: Persister::default(),
-            share_peers: SharePeers::default(),
-            moves: Arc::new(Moves::new(start.seed, Arc::clone(&facts))),
-            cleaners: Arc::new(Cleaners::new(start.seed, Arc::clone(&facts))),
-            facts,
-            fetchers: Arc::default(),
-            in_sync: InSyncReviews::default(),
-            leadership: LeadershipReviews::default(),
-            chores: Chores::default(),
-            mirror_board: MirrorBoard::default(),
-            token_expiry: TokenExpiry::default(),
-            scrubber: Arc::default(),
-            unread_cache: Arc::default(),
-            requests: RequestCounts::default(),
-            incarnation: OnceLock::new(),
-            wall_ms: AtomicI64::new(0),
+            events,
         }
     }
 
@@ -224,17 +146,17 @@ impl Node {
 
     /// The log directories.
     pub fn folders(&self) -> &[Arc<Folder>] {
-        self.folders.all()
+        self.storage.log_dirs.all()
     }
 
     /// Whether one of the log directories held a partition when the broker started.
     pub(crate) fn was_found(&self, key: TopicPartition) -> bool {
-        self.folders.found(key).next().is_some()
+        self.storage.log_dirs.found(key).next().is_some()
     }
 
     /// The authorizer of [`NodeStart`]. It does not know the ACLs.
     pub fn authorizer(&self) -> &dyn Authorizer {
-        &*self.rights.embedded
+        &*self.security.authorization.embedded
     }
 
     /// The status of the metadata quorum.
@@ -282,29 +204,29 @@ impl Node {
 
     /// How many fetch sessions there are, and how many partitions they hold together.
     pub fn fetch_sessions(&self) -> (usize, usize) {
-        self.sessions.counts()
+        self.clients.fetch_sessions.counts()
     }
 
     /// Some of the producers that have mostly waited for the syncs of single requests in the last minute.
     #[doc(hidden)]
     pub fn waiting_producers(&self, now: Now) -> Vec<WaitingProducer> {
-        self.waiting_producers.all(now)
+        self.clients.waiting_producers.all(now)
     }
 
     /// The number of requests since startup, by API name.
     pub fn request_counts(&self) -> impl Iterator<Item = (&'static str, u64)> {
-        self.requests.by_api()
+        self.clients.request_counts.by_api()
     }
 
     /// The number of requests by API name and version. Zero counts are omitted.
     pub fn request_counts_by_version(&self) -> impl Iterator<Item = (&'static str, usize, u64)> {
-        self.requests.by_version()
+        self.clients.request_counts.by_version()
     }
 
     /// Error codes in responses since startup, by API name and error name; `NONE` is success. A response about several
     /// partitions has a code for each.
     pub fn error_counts(&self) -> impl Iterator<Item = (&'static str, &'static str, u64)> {
-        self.requests.by_error()
+        self.clients.request_counts.by_error()
     }
 
     /// Another broker's inter-broker host and port. `None` if the metadata has none.
@@ -324,36 +246,36 @@ impl Node {
         now: Now,
         out: &mut Outbox,
     ) -> (GroupStatuses, std::collections::BTreeMap<headwater_protocol::wire::Str, usize>) {
-        self.groups.statuses(&self.view(), now, out)
+        self.groups.coordinator.statuses(&self.view(), now, out)
     }
 
     /// The events since the last call that the operator should know about.
     pub fn take_facts(&self) -> Vec<Fact> {
-        self.facts.take()
+        self.events.take()
     }
 
     /// The committed records that replicas have truncated since the last call. The operator should be warned of them.
     pub fn take_cuts(&self) -> Vec<crate::CutRecords> {
-        self.facts.take_cuts()
+        self.events.take_cuts()
     }
 
     /// Bytes of closed segments that the scrubber has checked since the start.
     pub fn scrubbed_bytes(&self) -> u64 {
-        self.scrubber.scrubbed_bytes()
+        self.storage.scrubber.scrubbed_bytes()
     }
 
     /// Bytes of unread replicas that were evicted from the page cache since the start.
     #[doc(hidden)]
     pub fn evicted_bytes(&self) -> u64 {
-        self.unread_cache.evicted_bytes()
+        self.storage.unread_cache.evicted_bytes()
     }
 
     pub(crate) fn facts(&self) -> &Arc<Facts> {
-        &self.facts
+        &self.events
     }
 
     pub(crate) fn counts(&self) -> &RequestCounts {
-        &self.requests
+        &self.clients.request_counts
     }
 
     /// The network limits that the shell enforces.
@@ -379,25 +301,25 @@ impl Node {
     /// Partitions of the offsets topic whose groups have timers that have expired by `now`. While several threads call
     /// [`Node::attend`], this shows whether all of that work is done.
     pub fn groups_due(&self, now: Now) -> Vec<i32> {
-        self.groups.due(now)
+        self.groups.coordinator.due(now)
     }
 
     /// Does the due work of the groups in a partition of the offsets topic, as requested by
     /// [`Due::Groups`](crate::Due::Groups).
     pub fn attend(&self, partition: i32, now: Now, out: &mut Outbox) {
-        self.groups.attend(self, partition, now, out);
+        self.groups.coordinator.attend(self, partition, now, out);
         // Start syncing the new records here, so that it does not depend on the caller.
         self.end_round(out);
     }
 
     /// Whether a log directory gets no new replicas (KIP-1066).
     pub(crate) fn is_cordoned(&self, folder: &Arc<Folder>, settings: &BrokerConfig) -> bool {
-        self.folders.is_cordoned(folder, settings)
+        self.storage.log_dirs.is_cordoned(folder, settings)
     }
 
     /// The entries in a list of log directories to cordon that this broker does not have.
     pub(crate) fn unknown_folders<'n>(&self, list: &'n str) -> Vec<&'n str> {
-        self.folders.unknown(list)
+        self.storage.log_dirs.unknown(list)
     }
 }
 

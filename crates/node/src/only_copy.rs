@@ -36,8 +36,10 @@ impl Node {
             if topic.partition(partition).is_some_and(|one| self.lacks_folder_of_only_copy(one)) {
                 folder
                     .log_folder()
-                    .set_aside(&identity_of(topic, partition), self.moves.unique())?;
-                self.folders.note_put_aside(TopicPartition { topic: topic.id, partition }, folder);
+                    .set_aside(&identity_of(topic, partition), self.storage.moves.unique())?;
+                self.storage
+                    .log_dirs
+                    .note_put_aside(TopicPartition { topic: topic.id, partition }, folder);
                 let (topic, folder) = (Arc::clone(&topic.name), folder.path().to_owned());
                 self.facts()
                     .note(Fact::StrayReplica { replica: Replica { topic, partition, folder } });

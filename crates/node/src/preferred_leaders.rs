@@ -31,7 +31,8 @@ impl Node {
         let (settings, me) = (&view.settings, self.me());
         if !settings.auto_leader_rebalance_enable
             || !self
-                .leadership
+                .replication
+                .leader_rebalance
                 .is_due(now.monotonic_ms, settings.leader_imbalance_check_interval_ms)
             || !view.image.broker(me).is_some_and(|me| me.is_active())
         {

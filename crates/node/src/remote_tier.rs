@@ -111,18 +111,18 @@ impl Node {
     /// Only the first call counts. It must come before the listeners open.
     #[doc(hidden)]
     pub fn set_remote_tier(&self, tier: Arc<dyn RemoteTier>) {
-        self.tier.remote.get_or_init(|| tier);
+        self.storage.tier.remote.get_or_init(|| tier);
     }
 
     /// `None` if the shell has no tiered storage.
     #[doc(hidden)]
     pub fn remote_tier(&self) -> Option<&Arc<dyn RemoteTier>> {
-        self.tier.remote()
+        self.storage.tier.remote()
     }
 
     /// Applies a new metadata image.
     pub(crate) fn follow_tiers(&self, old: &Image, view: &View) {
-        self.tier.has_caught_up.store(view.has_caught_up, Ordering::Release);
+        self.storage.tier.has_caught_up.store(view.has_caught_up, Ordering::Release);
         let has_tiers = |image: &Image| {
             image.tier_topics().next().is_some() || image.tier_deletions().next().is_some()
         };

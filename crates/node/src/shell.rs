@@ -120,11 +120,11 @@ impl Node {
             Due::Groups(partition) => self.attend(partition, now, out),
             Due::Replication(leader) => self.replicate(leader, now, out),
             Due::Transactions(partition) => {
-                self.transactions.attend(self, partition, now, out);
+                self.transactions.coordinator.attend(self, partition, now, out);
                 self.end_round(out);
             }
             Due::Markers => {
-                self.markers.attend(self, now, out);
+                self.transactions.markers.attend(self, now, out);
                 self.end_round(out);
             }
             Due::FailRequest(id) => {
@@ -133,16 +133,15 @@ impl Node {
             }
             Due::SchemaLookups => {}
             Due::Shares => {
-                self.shares.attend(self, now, out);
+                self.shares.partitions.attend(self, now, out);
                 self.end_round(out);
             }
             Due::ShareStates(partition) => {
-                self.share_states.attend(self, partition, now, out);
+                self.shares.coordinator.attend(self, partition, now, out);
                 self.end_round(out);
             }
             Due::SharePersister => {
-                self.persister.attend(self, now, out);
-                self.share_peers.attend(self, now, out);
+                self.shares.poll_requests(self, now, out);
                 self.end_round(out);
             }
         }

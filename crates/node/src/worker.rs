@@ -264,7 +264,7 @@ impl Worker {
         self.parked.finish(ticket, &entry);
         connection.fill(entry.slot, reply);
         if let Some(span) = connection.lone_waits.end(now) {
-            node.waiting_producers.note(&connection.context, span, now);
+            node.clients.waiting_producers.note(&connection.context, span, now);
         }
         Some(id)
     }
@@ -323,7 +323,7 @@ impl Worker {
                 self.parked.finish(ticket, &entry);
             }
         }
-        if node.shares.disconnected((self.id.0, id.0)) {
+        if node.shares.partitions.disconnected((self.id.0, id.0)) {
             out.schedule(Due::Shares, None);
         }
     }

@@ -191,6 +191,6 @@ fn refusal(call: &Call<'_>, operation: Operation, disabled: &'static str) -> Opt
     if !call.allows_on_cluster(operation) {
         return Some((ErrorCode::ClusterAuthorizationFailed, Some(CLUSTER_NOT_ALLOWED)));
     }
-    (!call.node.rights.has_acls())
+    (!call.node.security.authorization.has_acls())
         .then(|| (ErrorCode::SecurityDisabled, Some(Str::from_static(disabled))))
 }

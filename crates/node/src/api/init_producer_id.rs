@@ -77,7 +77,7 @@ pub(super) fn change_with_stock<T: 'static>(
 ) -> Answer<T> {
     change(call, id.clone(), asked.clone(), move |call, outcome| {
         if outcome != Err(ErrorCode::CoordinatorLoadInProgress)
-            || !call.node.producer_ids.is_missed()
+            || !call.node.clients.producer_ids.is_missed()
         {
             return finish(call, outcome);
         }
@@ -109,7 +109,7 @@ fn may_be_idempotent(call: &Call<'_>) -> bool {
 /// Takes the next producer id. If none is left, this request is woken when a new block arrives.
 fn draw(call: &mut Call<'_>) -> Drawn {
     let ticket = call.ticket();
-    let drawn = call.node.producer_ids.draw(|| ticket);
+    let drawn = call.node.clients.producer_ids.draw(|| ticket);
     if drawn == Drawn::AskForBlock {
         let (broker, broker_epoch) = (call.node.me(), call.node.broker_epoch());
         call.command(Command::AllocateProducerIds(AllocateProducerIds { broker, broker_epoch }));
@@ -136,13 +136,13 @@ impl<T> Parked for AwaitBlock<T> {
             Wake::Command(outcome) => {
                 let Ok(OpenReply::Plain(CommandReply::ProducerIds { first, count })) = *outcome
                 else {
-                    for waiting in call.node.producer_ids.failed() {
+                    for waiting in call.node.clients.producer_ids.failed() {
                         call.out.wake(waiting);
                     }
                     return self.finish(call, Err(ErrorCode::CoordinatorLoadInProgress));
                 };
                 let block = first.0..first.0.saturating_add(i64::from(count));
-                for waiting in call.node.producer_ids.refill(block) {
+                for waiting in call.node.clients.producer_ids.refill(block) {
                     call.out.wake(waiting);
                 }
             }
@@ -156,6 +156,6 @@ impl<T> Parked for AwaitBlock<T> {
     }
 
     fn retire(&mut self, node: &Node, ticket: Ticket) {
-        node.producer_ids.stop_waiting(ticket);
+        node.clients.producer_ids.stop_waiting(ticket);
     }
 }

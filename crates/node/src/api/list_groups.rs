@@ -11,7 +11,7 @@ pub(super) fn handle(
     call: &mut Call<'_>,
     request: ListGroupsRequest,
 ) -> Answer<ListGroupsResponse> {
-    let hosted = call.node.groups.all();
+    let hosted = call.node.groups.coordinator.all();
     let asked = hosted.iter().map(|one| (one.index(), Api::ListGroups(request.clone())));
     ask_each(call, asked.collect(), |call, responses| Some(listed(call, responses)))
 }

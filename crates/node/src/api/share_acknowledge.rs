@@ -62,7 +62,8 @@ fn begin(
         forgotten: &[],
     };
     let sessions_max = call.view.settings.group_share_max_share_sessions;
-    let (step, _) = call.node.shares.step(&session, sessions_max).map_err(|error| (error, None))?;
+    let (step, _) =
+        call.node.shares.partitions.step(&session, sessions_max).map_err(|error| (error, None))?;
     let mut sent = Sent::new();
     for topic in &request.topics {
         for one in &topic.partitions {
@@ -153,7 +154,7 @@ impl Acknowledgements {
             }
         }
         if step.is_final {
-            let shares = &call.node.shares;
+            let shares = &call.node.shares.partitions;
             shares.release(&mut Env::of(call), &step.group, &step.member);
         }
         all
@@ -195,7 +196,8 @@ fn acknowledge(
             return Err(refusal(ErrorCode::InvalidRecordState, message));
         }
     }
-    let entry = call.node.shares.get(&ShareKey { group: Arc::clone(&step.group), partition });
+    let entry =
+        call.node.shares.partitions.get(&ShareKey { group: Arc::clone(&step.group), partition });
     let applied =
         entry.as_ref().and_then(|entry| entry.acknowledge(&mut Env::of(call), &step.member, acks));
     match entry.zip(applied) {

@@ -92,7 +92,7 @@ fn begin(
     };
     let sessions_max = call.view.settings.group_share_max_share_sessions;
     let (step, session) =
-        call.node.shares.step(&session, sessions_max).map_err(|error| (error, None))?;
+        call.node.shares.partitions.step(&session, sessions_max).map_err(|error| (error, None))?;
     // Each slot must wait for a state write (its mark) before it acquires. Create the slots first, so that the
     // acknowledgements' writes count.
     let added: BTreeSet<_> = step.added.iter().collect();
@@ -369,7 +369,7 @@ impl Slot {
         if self.entries_tried > ENTRIES_MAX {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        let shares = &call.node.shares;
+        let shares = &call.node.shares.partitions;
         let env = &mut Env::of(call);
         let entry = shares.open(env, self.key.clone())?;
         self.mark = entry.arrive(env, self.is_added);

@@ -36,7 +36,7 @@ pub(super) fn list(
     // A leader asks for the ids of the producers that block its partitions, and has only CLUSTER_ACTION.
     let is_broker =
         !request.producer_id_filters.is_empty() && call.has_cluster_right(Operation::ClusterAction);
-    let hosted = call.node.transactions.all();
+    let hosted = call.node.transactions.coordinator.all();
     let asked = hosted.iter().map(|one| (one.index(), Request::List(Arc::clone(&filter))));
     ask_each(call, asked.collect(), move |call, responses| {
         for response in responses {

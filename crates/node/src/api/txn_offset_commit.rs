@@ -49,7 +49,7 @@ pub(super) fn handle(
     let partition = call.group_partition(&request.group_id);
     let protocol =
         if call.api_version >= SECOND_PROTOCOL_FROM { Protocol::Second } else { Protocol::First };
-    let groups = call.node.groups.hosted(partition);
+    let groups = call.node.groups.coordinator.hosted(partition);
     let proof = groups.and_then(|groups| groups.begin_verification(producer, call.now));
     let is_verified = protocol == Protocol::Second
         || call.view.settings.transaction_partition_verification_enable;

@@ -113,7 +113,7 @@ impl Fetchers {
     }
 
     /// The leaders that have a fetcher.
-    fn leaders(&self) -> Vec<BrokerId> {
+    pub fn leaders(&self) -> Vec<BrokerId> {
         self.by_leader.lock().keys().copied().collect()
     }
 }
@@ -125,29 +125,21 @@ impl Node {
         let view = self.view();
         let Some(me) = Me::of(&view.image, self.me(), self.incarnation()) else { return };
         self.report_changes(out);
-        if let Some(fetcher) = self.fetchers.by_leader.lock().get_mut(&leader) {
+        if let Some(fetcher) = self.replication.fetchers.by_leader.lock().get_mut(&leader) {
             fetcher.fetch(leader, &me, &view.settings, now, out);
             fetcher.report(leader, &me, Some(now), out);
         }
     }
 
-    /// Tries to fetch from every leader, because an earlier attempt may have found no partition ready.
-    pub(crate) fn replicate_all(&self, now: Now, out: &mut Outbox) {
-        self.report_changes(out);
-        for leader in self.fetchers.leaders() {
-            self.replicate(leader, now, out);
-        }
-    }
-
     /// Tells leaders how far this broker has synced their records.
     pub(crate) fn report_changes(&self, out: &mut Outbox) {
-        let changed = std::mem::take(&mut *self.fetchers.changed.lock());
+        let changed = std::mem::take(&mut *self.replication.fetchers.changed.lock());
         if changed.is_empty() {
             return;
         }
         let view = self.view();
         let Some(me) = Me::of(&view.image, self.me(), self.incarnation()) else { return };
-        for (leader, fetcher) in self.fetchers.by_leader.lock().iter_mut() {
+        for (leader, fetcher) in self.replication.fetchers.by_leader.lock().iter_mut() {
             fetcher.note_changed(&changed);
             fetcher.report(*leader, &me, None, out);
         }
@@ -168,7 +160,7 @@ impl Node {
             }
         });
         let mentions = {
-            let mut fetchers = self.fetchers.by_leader.lock();
+            let mut fetchers = self.replication.fetchers.by_leader.lock();
             let Some(fetcher) = fetchers.get_mut(&leader) else { return };
             if !fetcher.awaits(connection, number) {
                 return;
@@ -181,7 +173,7 @@ impl Node {
         // Without the lock, because this writes to disk and takes the partitions' locks.
         let outcomes = answer::carry_out(mentions, now, out);
         self.end_round(out);
-        let mut fetchers = self.fetchers.by_leader.lock();
+        let mut fetchers = self.replication.fetchers.by_leader.lock();
         let Some(fetcher) = fetchers.get_mut(&leader) else { return };
         for (partition, outcome) in outcomes {
             match outcome {

@@ -46,7 +46,7 @@ pub(crate) fn ask<T: 'static>(
     let partition = call.group_partition(group);
     // A rebalance may take minutes, and the member may lose its permission meanwhile.
     let may_wait_long = matches!(api, Api::JoinGroup(_) | Api::SyncGroup(_));
-    let refusal = (may_wait_long && call.node.rights.has_acls())
+    let refusal = (may_wait_long && call.node.security.authorization.has_acls())
         .then(|| (group.to_owned(), api.refuse(ErrorCode::GroupAuthorizationFailed)));
     ask_each(call, [(partition, api)].into(), move |call, responses| match refusal {
         Some((group, refusal)) if !call.allows(operation, Resource::Group(&group)) => pick(refusal),
@@ -164,9 +164,9 @@ fn ask_groups<T: 'static>(
             client_id: call.context.client_id.clone().unwrap_or(Str::from_static("")),
             host: call.context.peer,
             api_version: call.api_version,
-            fresh_id: call.node.member_ids.fresh(),
+            fresh_id: call.node.groups.member_ids.fresh(),
         };
-        let response = match call.node.groups.hosted(partition) {
+        let response = match call.node.groups.coordinator.hosted(partition) {
             Ok(hosted) => hosted.ask(call, ticket, Request { caller, api }, transaction),
             Err(error) => Some(api.refuse(error)),
         };

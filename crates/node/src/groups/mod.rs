@@ -17,19 +17,53 @@ pub(crate) use world::settings;
 
 use crate::context::RequestContext;
 use crate::coordinators::{Coordinator, Hosted, Kind, OFFSETS_TOPIC};
-use crate::facts::Fact;
-use crate::node::Node;
+use crate::facts::{Fact, Facts};
+use crate::node::{Node, View};
 use crate::outbox::{Outbox, Wake};
 use crate::shell::Due;
 use headwater_group::internal::{CoordinatorEvent, GroupCoordinator, News, Response};
-use headwater_metadata::image::{Delta, TopicImage};
+use headwater_metadata::image::{Delta, Image, TopicImage};
 use headwater_protocol::records::Codec;
 use headwater_protocol::wire::Str;
-use headwater_security::acl::Acls;
-use headwater_types::{SplitMix64, Uuid};
+use headwater_types::{BrokerId, SplitMix64, Uuid};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use world::SeenBy;
+
+/// The group coordinator of this broker.
+pub(crate) struct GroupSubsystem {
+    pub coordinator: Coordinator<GroupCoordinator>,
+    pub member_ids: MemberIds,
+}
+
+impl GroupSubsystem {
+    pub fn new(seed: u64, events: &Arc<Facts>) -> Self {
+        Self { coordinator: Coordinator::new(Arc::clone(events)), member_ids: MemberIds::new(seed) }
+    }
+
+    /// Loads and unloads groups after leader changes, and notifies them of changed topics and ACLs.
+    pub fn apply_metadata(
+        &self,
+        me: BrokerId,
+        old: &Image,
+        view: &View,
+        delta: &Delta,
+        out: &mut Outbox,
+    ) {
+        self.coordinator.follow(me, view, delta, out);
+        self.notify_all(&news(delta), out);
+        // With other ACLs, a member's regex subscription may match other topics.
+        if old.acls() != view.image.acls() {
+            self.notify_all(&[News::TopicsChanged], out);
+        }
+    }
+
+    fn notify_all(&self, notifications: &[News], out: &mut Outbox) {
+        if !notifications.is_empty() {
+            self.coordinator.all().iter().for_each(|hosted| hosted.tell(notifications, out));
+        }
+    }
+}
 
 impl Kind for GroupCoordinator {
     const TOPIC: &'static str = OFFSETS_TOPIC;
@@ -45,7 +79,9 @@ impl Kind for GroupCoordinator {
     fn world(node: &Node, sender: Option<&RequestContext>) -> Arc<Self::World> {
         let view = node.view();
         match sender.cloned() {
-            Some(context) => Arc::new(SeenBy { view, rights: Arc::clone(&node.rights), context }),
+            Some(context) => {
+                Arc::new(SeenBy { view, rights: Arc::clone(&node.security.authorization), context })
+            }
             None => view,
         }
     }
@@ -61,24 +97,6 @@ impl Kind for GroupCoordinator {
         match event {
             CoordinatorEvent::Group(event) => node.facts().note(Fact::Group { event }),
             CoordinatorEvent::ChangeStates(change) => states::change(node, from, change, out),
-        }
-    }
-}
-
-impl Coordinator<GroupCoordinator> {
-    /// Notifies the groups of an ACL change, because a member's regex subscription may now match other topics.
-    pub fn tell_of_acls(&self, old: &Acls, new: &Acls, out: &mut Outbox) {
-        if old != new {
-            let news = [News::TopicsChanged];
-            self.all().iter().for_each(|hosted| hosted.tell(&news, out));
-        }
-    }
-
-    /// Tells the groups how topics have changed.
-    pub fn tell_of_topics(&self, delta: &Delta, out: &mut Outbox) {
-        let news = news(delta);
-        if !news.is_empty() {
-            self.all().iter().for_each(|hosted| hosted.tell(&news, out));
         }
     }
 }

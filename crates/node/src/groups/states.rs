@@ -62,7 +62,7 @@ pub(super) fn change(
             let done: StateDone = Box::new(move |node, result, _, out| {
                 running.step_ended(node, &own, result.err(), out)
             });
-            node.persister.submit(key, op, out, done);
+            node.shares.persister.submit(key, op, out, done);
         }
     }
 }
@@ -85,7 +85,7 @@ impl Running {
             std::mem::take(failures)
         };
         let (partition, epoch) = self.from;
-        if let Ok(hosted) = node.groups.hosted(partition)
+        if let Ok(hosted) = node.groups.coordinator.hosted(partition)
             && hosted.epoch() == epoch
         {
             hosted.tell(&[News::StatesChanged(self.number, failures)], out);

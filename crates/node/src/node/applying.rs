@@ -41,7 +41,7 @@ impl Node {
             true => Arc::clone(&old.settings),
             false => Arc::new(BrokerConfig::resolve(is)),
         };
-        self.unread_cache.set_limit(settings.log_unread_cache_bytes);
+        self.storage.unread_cache.set_limit(settings.log_unread_cache_bytes);
         let mut partitions = old.partitions.clone();
         for topic in &delta.topics_deleted {
             for (index, _) in topic.partitions() {
@@ -56,7 +56,7 @@ impl Node {
         let mut taking = TakingUp {
             image: &image,
             settings: &settings,
-            held: self.folders.held(partitions.values()),
+            held: self.storage.log_dirs.held(partitions.values()),
             was_registered: self.is_registered(&old.image),
             has_just_registered: self.is_registered(&image) && !self.is_registered(&old.image),
         };
@@ -93,14 +93,11 @@ impl Node {
         self.view.store(Arc::clone(&view));
         // Stale metadata may still name this broker as a leader, and the coordinators would then write as that leader.
         if self.is_registered(&view.image) {
-            self.groups.follow(self.me, &view, delta, out);
-            self.groups.tell_of_topics(delta, out);
-            self.groups.tell_of_acls(old.image.acls(), view.image.acls(), out);
-            self.transactions.follow(self.me, &view, delta, out);
-            self.follow_share_states(&view, delta, out);
-            self.shares.follow(self.me, &view, out);
+            self.groups.apply_metadata(self.me, &old.image, &view, delta, out);
+            self.transactions.coordinator.follow(self.me, &view, delta, out);
+            self.shares.apply_metadata(self.me, &view, delta, out);
         }
-        self.fetchers.follow(self.me, &view, delta, out);
+        self.replication.fetchers.follow(self.me, &view, delta, out);
         self.follow_mirrors(&old.image, &view.image);
         self.follow_tiers(&old.image, &view);
         self.end_round(out);
@@ -128,7 +125,7 @@ impl Node {
             }
             // Stale metadata may select an abandoned copy, and the newer one would be set aside.
             if !self.is_registered(image)
-                && self.folders.found(key).nth(1).is_some()
+                && self.storage.log_dirs.found(key).nth(1).is_some()
                 && partition_image.has_only_copy_on(self.me)
             {
                 continue;
@@ -145,22 +142,22 @@ impl Node {
             }
             let assigned = partition_image.directory_of(self.me).unwrap_or(DirectoryId::ZERO);
             let identity = identity_of(topic, index);
-            let home = self.folders.home(&identity, assigned);
-            let chosen =
-                home.or_else(|| self.folders.choose(assigned, &taking.held, taking.settings));
+            let home = self.storage.log_dirs.home(&identity, assigned);
+            let chosen = home
+                .or_else(|| self.storage.log_dirs.choose(assigned, &taking.held, taking.settings));
             let Some(folder) = chosen else { continue };
-            taking.held.add(&self.folders, folder);
+            taking.held.add(&self.storage.log_dirs, folder);
             let place = Place {
                 id: key,
                 name: Arc::clone(&topic.name),
                 me: self.me,
                 folder: Arc::clone(folder),
                 has_files: home.is_some(),
-                facts: Arc::clone(&self.facts),
-                fetchers: Arc::downgrade(&self.fetchers),
+                facts: Arc::clone(&self.events),
+                fetchers: Arc::downgrade(&self.replication.fetchers),
                 replica_fetch_wait_ms: taking.settings.replica_fetch_wait_max_ms.unsigned_abs(),
-                unread_cache: Arc::clone(&self.unread_cache),
-                tier_slot: Arc::clone(&self.tier),
+                unread_cache: Arc::clone(&self.storage.unread_cache),
+                tier_slot: Arc::clone(&self.storage.tier),
             };
             let partition = Partition::new(
                 place,
@@ -168,8 +165,8 @@ impl Node {
                 Arc::clone(&config),
                 taking.settings.producer_id_expiration_ms,
             );
-            for other in self.folders.with_leftovers(&identity, folder) {
-                partition.set_aside(Arc::clone(other), self.moves.unique(), out);
+            for other in self.storage.log_dirs.with_leftovers(&identity, folder) {
+                partition.set_aside(Arc::clone(other), self.storage.moves.unique(), out);
             }
             partitions.insert_mut(key, Arc::new(partition));
         }

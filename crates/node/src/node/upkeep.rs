@@ -7,7 +7,7 @@ use crate::housekeeping::HousekeepingError;
 use crate::outbox::Outbox;
 use crate::partition::{Partition, PartitionError};
 use crate::settings::{layers, topic_config};
-use headwater_metadata::config::{BrokerConfig, TopicConfig};
+use headwater_metadata::config::TopicConfig;
 use headwater_metadata::image::Configs;
 use headwater_types::Now;
 use std::sync::Arc;
@@ -17,21 +17,15 @@ impl Node {
     /// Does the periodic work: expires old state, and starts the syncs that are due. Called about once a second. Long
     /// work is done partition by partition, so that none is locked for long.
     pub fn tick(&self, now: Now, out: &mut Outbox) {
-        self.wall_ms.store(now.wall_ms, Ordering::Relaxed);
         let view = self.view();
         self.tick_partitions(&view, now, out);
-        self.moves.tick(move_rate(&view.settings), now, out);
-        self.refused_batches.tick(now);
-        self.schemas.tick(&view.image, now);
-        self.markers.review(out);
-        self.blocked.tick(self, &view, now, out);
-        self.shares.tick(self, now, out);
-        self.share_upkeep.tick(self, &view, now, out);
-        self.token_expiry.tick(&self.server, &view, now, out);
-        self.scrubber.tick(&view, now, out);
-        self.cleaners.tick(&view, now, out);
-        self.replicate_all(now, out);
-        self.review_leadership(&view, now, out);
+        self.storage.tick(&view, now, out);
+        self.clients.tick(&view, now);
+        self.transactions.tick(self, &view, now, out);
+        self.shares.tick(self, &view, now, out);
+        self.security.tick(self, &view, now, out);
+        self.storage.start_background_tasks(&view, now, out);
+        self.replication.tick(self, &view, now, out);
         self.end_round(out);
     }
 
@@ -43,8 +37,9 @@ impl Node {
         now: Now,
         out: &mut Outbox,
     ) -> Result<(), PartitionError> {
-        if let Some(new) = partition.wish_for_folder(to, &self.moves)? {
-            self.moves.begin(&new, move_rate(&self.view.load().settings), now, out);
+        if let Some(new) = partition.wish_for_folder(to, &self.storage.moves)? {
+            let rate = self.view.load().settings.replica_alter_log_dirs_bytes_per_second;
+            self.storage.moves.begin(&new, rate, now, out);
         }
         Ok(())
     }
@@ -71,25 +66,25 @@ impl Node {
         let held = topic.partitions().filter_map(|(index, _)| view.partition(topic.id, index.0));
         let held: Vec<_> = held.map(Arc::clone).collect();
         let count = held.len();
-        self.cleaners.want(held, now, out);
+        self.storage.cleaners.want(held, now, out);
         Ok(count)
     }
 
     /// The current compaction metrics.
     pub fn cleaning_figures(&self) -> CleaningFigures {
-        self.cleaners.figures()
+        self.storage.cleaners.figures()
     }
 
     /// Stops the background work, because the broker is about to stop.
     pub fn stop_background(&self) {
-        self.moves.stop();
-        self.cleaners.stop();
+        self.storage.moves.stop();
+        self.storage.cleaners.stop();
     }
 
     /// Applies retention to every partition; called every `log.retention.check.interval.ms` on a
     /// thread that may block.
     pub fn apply_retention(&self, now: Now, out: &mut Outbox) -> Vec<PartitionError> {
-        self.wall_ms.store(now.wall_ms, Ordering::Relaxed);
+        self.storage.wall_ms.store(now.wall_ms, Ordering::Relaxed);
         let view = self.view();
         view.partitions.values().filter_map(|one| one.apply_retention(now, out).err()).collect()
     }
@@ -103,7 +98,7 @@ impl Node {
         let view = self.view();
         let default =
             TopicConfig::resolve(layers(&self.server, &view.image, self.me), &Configs::new());
-        let now_ms = self.wall_ms.load(Ordering::Relaxed);
+        let now_ms = self.storage.wall_ms.load(Ordering::Relaxed);
         let errors = self.folders().iter().flat_map(|folder| {
             folder.log_folder().remove_deleted_after(now_ms, default.file_delete_delay_ms)
         });
@@ -124,9 +119,4 @@ impl Node {
         });
         HousekeepingError::of(errors.collect())
     }
-}
-
-/// The rate limit for moves between log directories, in bytes per second.
-fn move_rate(settings: &BrokerConfig) -> Option<u64> {
-    settings.replica_alter_log_dirs_bytes_per_second
 }

@@ -91,23 +91,23 @@ impl Node {
                 self.fetch_answered(id, typed(response), now, out);
             }
             PeerConnection::Verifications => {
-                self.verifications.answered(id, typed(response).ok(), now, out);
+                self.transactions.verifications.answered(id, typed(response).ok(), now, out);
             }
             PeerConnection::Markers => {
-                self.markers.answered(self, id, typed(response).ok(), now, out);
+                self.transactions.markers.answered(self, id, typed(response).ok(), now, out);
             }
             PeerConnection::TransactionalIds => {
                 // After a failure, the warning is logged without the transactional id.
                 if let Ok(response) = typed(response) {
-                    self.blocked.answered(&response, self.facts());
+                    self.transactions.blocked.answered(&response, self.facts());
                 }
             }
             PeerConnection::ShareState(_) => {
-                self.persister.answered(self, id, response.ok(), now, out);
+                self.shares.persister.answered(self, id, response.ok(), now, out);
                 self.end_round(out);
             }
             PeerConnection::ShareOffsets | PeerConnection::DeadLetters => {
-                self.share_peers.answered(self, id, response, now, out);
+                self.shares.peers.answered(self, id, response, now, out);
                 self.end_round(out);
             }
         }

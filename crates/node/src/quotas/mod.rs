@@ -96,13 +96,13 @@ impl Node {
             ..QuotaEntity::default()
         };
         let Some(quota) = view.image.quotas().find(&client, key) else { return Ok(()) };
-        let meter = self.meters.lock().get(key, &client, quota, &view.settings, now);
+        let meter = self.clients.quotas.lock().get(key, &client, quota, &view.settings, now);
         meter.at(now).try_add(1.0).map_err(Duration::from_millis)
     }
 
     /// The clients that use most of one kind of quota.
     pub fn quota_usages(&self, key: QuotaKey, now: Now) -> Vec<(QuotaEntity, QuotaUsage)> {
-        let mut meters = self.meters.lock();
+        let mut meters = self.clients.quotas.lock();
         meters.sweep(now);
         let of_key = meters.all.iter().filter(|((kind, _), _)| *kind == key);
         let mut usages: Vec<_> =

@@ -76,7 +76,13 @@ impl Throttle {
         };
         let meter = |key| {
             let quota = quotas.find(&client, key)?;
-            Some(call.node.meters.lock().get(key, &client, quota, &call.view.settings, call.now))
+            Some(call.node.clients.quotas.lock().get(
+                key,
+                &client,
+                quota,
+                &call.view.settings,
+                call.now,
+            ))
         };
         Self {
             produce: meter(QuotaKey::Produce),

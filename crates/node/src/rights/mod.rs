@@ -55,7 +55,7 @@ impl Node {
     /// node catches up through that listener. With an empty image only super users pass.
     #[doc(hidden)]
     pub fn allows_member(&self, principal: &str, peer: IpAddr, image: &Image) -> bool {
-        let Some(policy) = &self.rights.policy else { return true };
+        let Some(policy) = &self.security.authorization.policy else { return true };
         let access = Access::new(
             principal,
             peer,
@@ -65,7 +65,7 @@ impl Node {
         );
         let decision = policy.decide(image.cluster_id().map(|_| image.acls()), &access);
         if !decision.is_allowed() {
-            self.rights.denied.note(&access, decision);
+            self.security.authorization.denied.note(&access, decision);
         }
         decision.is_allowed()
     }
@@ -73,13 +73,13 @@ impl Node {
     /// The accesses that the ACLs have denied.
     #[doc(hidden)]
     pub fn denied_accesses(&self) -> &Audit {
-        &self.rights.denied
+        &self.security.authorization.denied
     }
 
     /// The accesses that the ACLs have allowed. The node notes none until the shell enables that.
     #[doc(hidden)]
     pub fn allowed_accesses(&self) -> &Audit {
-        &self.rights.allowed
+        &self.security.authorization.allowed
     }
 }
 
@@ -195,7 +195,7 @@ impl Call<'_> {
     }
 
     fn check(&self, audited: Audited) -> Check<'_> {
-        Check { rights: &self.node.rights, view: &self.view, audited }
+        Check { rights: &self.node.security.authorization, view: &self.view, audited }
     }
 }
 

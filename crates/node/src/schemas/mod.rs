@@ -36,13 +36,13 @@ impl Node {
     /// The cached and pending schema registry lookups.
     #[doc(hidden)]
     pub fn known_schemas(&self) -> &KnownSchemas {
-        &self.schemas.known
+        &self.clients.schemas.known
     }
 
     /// The records that schema validation has rejected.
     #[doc(hidden)]
     pub fn schema_rejections(&self) -> &Rejections {
-        &self.schemas.rejections
+        &self.clients.schemas.rejections
     }
 }
 

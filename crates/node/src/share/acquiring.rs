@@ -170,7 +170,7 @@ impl Entry {
     /// Like `leave`, for a fetch whose connection has closed.
     pub fn forget(&self, node: &Node, ticket: Ticket) {
         if self.state.lock().queue.remove(ticket) {
-            node.shares.watch(&self.key);
+            node.shares.partitions.watch(&self.key);
         }
         self.log.stop_waiting(ticket);
     }

@@ -136,7 +136,7 @@ impl Entry {
                 out.schedule(Due::Shares, None);
             }
         };
-        env.node.shares.watch(&self.key);
+        env.node.shares.partitions.watch(&self.key);
         env.out.run_task(Pool::Open, Box::new(task));
         Ok(())
     }
@@ -152,9 +152,9 @@ impl Entry {
         }
         match &stage {
             Stage::Idle => return Ok(()),
-            Stage::Building => env.node.shares.watch(&self.key),
+            Stage::Building => env.node.shares.partitions.watch(&self.key),
             Stage::Appended(log, promise, runs) => {
-                env.node.shares.watch(&self.key);
+                env.node.shares.partitions.watch(&self.key);
                 // `is_kept` returns the same error.
                 let _ = log.watch_commits(LeaderEpoch::NONE, Due::Shares);
                 if log.is_kept(*promise)? {
@@ -220,7 +220,7 @@ impl Entry {
             });
         };
         let to = (leader, PeerConnection::DeadLetters);
-        env.node.share_peers.send(to, PeerRequest::Produce(request), env.out, Box::new(done));
+        env.node.shares.peers.send(to, PeerRequest::Produce(request), env.out, Box::new(done));
         Ok(Stage::Sent)
     }
 

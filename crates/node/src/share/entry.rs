@@ -218,7 +218,7 @@ impl Entry {
                 && state.queue.head().is_none()
                 && state.core.as_ref().is_none_or(SharePartition::is_idle)
             {
-                self.discard(state, &env.node.shares, env.out);
+                self.discard(state, &env.node.shares.partitions, env.out);
             }
         });
     }
@@ -248,7 +248,7 @@ impl Entry {
             let (node, view) = (env.node, env.node.view());
             let config = ShareGroupConfig::resolve(&view.settings, &view.image, &self.key.group);
             let led = led(node.me(), &view, self.key.partition);
-            self.take_image(&mut state, &node.shares, led, &config, env.out);
+            self.take_image(&mut state, &node.shares.partitions, led, &config, env.out);
         }
         state
     }
@@ -309,7 +309,7 @@ impl Entry {
             && state.timer_ms.is_none_or(|set_ms| at_ms < set_ms)
         {
             state.timer_ms = Some(at_ms);
-            env.node.shares.set_timer(&self.key, at_ms, env.out);
+            env.node.shares.partitions.set_timer(&self.key, at_ms, env.out);
         }
     }
 
@@ -358,7 +358,7 @@ impl Entry {
         match error {
             None => {}
             Some(FencedLeaderEpoch | FencedStateEpoch | InvalidRequest) => {
-                self.discard(state, &env.node.shares, env.out);
+                self.discard(state, &env.node.shares.partitions, env.out);
             }
             Some(error) => {
                 if !state.writes.is_failing {
@@ -388,7 +388,7 @@ impl Entry {
                 }
             });
         };
-        env.node.persister.submit(self.key.clone(), op, env.out, Box::new(done));
+        env.node.shares.persister.submit(self.key.clone(), op, env.out, Box::new(done));
     }
 
     fn report(&self, state: &mut State, env: &Env<'_>) {
@@ -396,7 +396,7 @@ impl Entry {
         let counts = core.take_counts();
         if counts != Counts::default() {
             add(&mut self.totals.lock(), &counts);
-            add(&mut env.node.shares.tally.lock().counts, &counts);
+            add(&mut env.node.shares.partitions.tally.lock().counts, &counts);
         }
         for run in core.take_dropped() {
             let (first, last, count) = (run.first.0, run.last.0, run.delivery_count);
@@ -411,7 +411,7 @@ impl Entry {
 
     pub(super) fn notify(&self, env: &Env<'_>, message: &'static str, detail: String) {
         let notice = ShareNotice::new(&self.key, self.log.name(), message, detail);
-        env.node.shares.tally.lock().note(notice);
+        env.node.shares.partitions.tally.lock().note(notice);
     }
 
     /// Drops the entry. Waiting fetches open a new one if this broker still leads the partition.

@@ -123,23 +123,28 @@ impl Node {
     /// Queues a log line about a share partition's problem, unless its topic is gone.
     pub(crate) fn note_share_problem(&self, key: &ShareKey, message: &'static str, detail: String) {
         if let Some(topic) = self.view().image.topic(key.partition.topic) {
-            self.shares.tally.lock().note(ShareNotice::new(key, &topic.name, message, detail));
+            self.shares.partitions.tally.lock().note(ShareNotice::new(
+                key,
+                &topic.name,
+                message,
+                detail,
+            ));
         }
     }
 
     /// The figures of share groups, for the metrics.
     pub fn share_figures(&self, now: Now) -> ShareFigures {
         let mut figures = ShareFigures::default();
-        for entry in self.shares.all() {
+        for entry in self.shares.partitions.all() {
             let Some(progress) = entry.progress(now) else { continue };
             let (group, topic) = (&entry.key.group, entry.log.name());
             figures.by_topic.insert((Arc::clone(group), Arc::clone(topic)), *entry.totals.lock());
             figures.partitions.push((entry.key.clone(), Arc::clone(topic), progress));
         }
-        let open = self.shares.sessions.lock();
+        let open = self.shares.partitions.sessions.lock();
         let ((sessions, session_partitions), evictions) = (open.counts(), open.evictions);
         drop(open);
-        let Tally { counts, loads, load_ms_max, .. } = *self.shares.tally.lock();
+        let Tally { counts, loads, load_ms_max, .. } = *self.shares.partitions.tally.lock();
         ShareFigures {
             sessions,
             session_partitions,
@@ -153,7 +158,7 @@ impl Node {
 
     /// The notices since the last call, and the number that were dropped because the queue was full.
     pub fn take_share_notices(&self) -> (Vec<ShareNotice>, u64) {
-        let mut tally = self.shares.tally.lock();
+        let mut tally = self.shares.partitions.tally.lock();
         (std::mem::take(&mut tally.notices), std::mem::take(&mut tally.omitted))
     }
 }

@@ -115,7 +115,7 @@ impl Entry {
         state.core = Some(core);
         state.load.phase = Phase::Done;
         let took_ms = env.now.monotonic_ms.saturating_sub(state.load.begun_ms);
-        env.node.shares.tally.lock().note_load(took_ms);
+        env.node.shares.partitions.tally.lock().note_load(took_ms);
         // A fetch gets the same error, and reports it.
         let _ = self.refresh(state, env);
     }

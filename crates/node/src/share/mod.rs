@@ -14,11 +14,13 @@ mod letter_batch;
 mod loading;
 mod queue;
 mod sessions;
+mod subsystem;
 
 pub(crate) use acquiring::{Delivery, Demand, Outcome};
 pub(crate) use entry::Entry;
 pub use figures::{ShareFigures, ShareNotice};
 pub(crate) use sessions::Session;
+pub(crate) use subsystem::ShareSubsystem;
 
 use crate::call::Call;
 use crate::features::has_share_groups;

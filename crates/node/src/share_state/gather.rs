@@ -39,7 +39,7 @@ fn ask<T: 'static>(
     for (place, (key, op)) in ops.into_iter().enumerate() {
         let results = Arc::clone(&results);
         let done: StateDone = Box::new(move |_, result, _, out| results.put(place, result, out));
-        call.node.persister.add(Open::new(key, op, done, is_from_peer), call.out);
+        call.node.shares.persister.add(Open::new(key, op, done, is_from_peer), call.out);
     }
     // The persister enforces the deadlines.
     results.wait(call, None, then)

@@ -87,7 +87,7 @@ pub(super) fn ask(
             None => Err(ErrorCode::UnknownTopicOrPartition),
             Some((_, None)) => Err(ErrorCode::LeaderNotAvailable),
             Some((_, Some(leader))) if leader == node.me() => {
-                node.shares.progress(node, key, now, out)
+                node.shares.partitions.progress(node, key, now, out)
             }
             Some((topic, Some(leader))) => {
                 remote.entry(leader).or_default().push((place, key, &*topic.name));
@@ -110,7 +110,7 @@ pub(super) fn ask(
                 }
             });
             let body = PeerRequest::DescribeShareGroupOffsets(request(some));
-            node.share_peers.send((leader, PeerConnection::ShareOffsets), body, out, done);
+            node.shares.peers.send((leader, PeerConnection::ShareOffsets), body, out, done);
         }
     }
 }
@@ -186,7 +186,7 @@ fn describe(call: &mut Call<'_>, group: &Arc<str>, asked: RequestTopic) -> Respo
         let key = ShareKey { group: Arc::clone(group), partition };
         let mut told =
             ResponsePartition { partition_index, start_offset: -1, ..Default::default() };
-        match call.node.shares.progress(call.node, &key, call.now, call.out) {
+        match call.node.shares.partitions.progress(call.node, &key, call.now, call.out) {
             Ok(progress) => progress.add_to(&mut told.unknown_tagged_fields),
             Err(error) => told.error_code = error.code(),
         }

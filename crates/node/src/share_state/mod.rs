@@ -23,15 +23,14 @@ pub use upkeep::{ShareLag, ShareStateFigures};
 pub(crate) use wire::StateApi;
 
 use crate::context::RequestContext;
-use crate::coordinators::{Coordinator, Hosted, Kind};
+use crate::coordinators::{Hosted, Kind};
 use crate::node::{Node, View};
 use crate::outbox::{Outbox, Wake};
 use crate::peers::PeerResponse;
 use crate::shell::Due;
 use headwater_metadata::decide::SHARE_STATE_TOPIC;
-use headwater_metadata::image::Delta;
 use headwater_protocol::records::Codec;
-use headwater_share::internal::{ShareStates, StateEvent, StateNews, StateResult, StateWorld};
+use headwater_share::internal::{ShareStates, StateEvent, StateResult, StateWorld};
 use headwater_types::{ErrorCode, Now, TopicId, TopicPartition};
 use std::sync::Arc;
 
@@ -71,7 +70,7 @@ impl Kind for ShareStates {
 
     fn deliver(node: &Node, from: &Hosted<Self>, event: StateEvent, _: &mut Outbox) {
         let StateEvent::Prunable(before) = event;
-        node.share_upkeep.prune_soon(from.index(), before);
+        node.shares.maintenance.prune_soon(from.index(), before);
     }
 }
 
@@ -83,21 +82,6 @@ impl StateWorld for View {
 
     fn is_deleted(&self, topic: TopicId) -> bool {
         self.image.was_deleted(topic)
-    }
-}
-
-impl Node {
-    /// Applies a metadata change to the share coordinator and the persister.
-    pub(crate) fn follow_share_states(&self, view: &View, delta: &Delta, out: &mut Outbox) {
-        if Coordinator::<ShareStates>::is_concerned(delta) {
-            self.share_states.follow(self.me(), view, delta, out);
-            self.persister.coordinators_changed(out);
-        }
-        if !delta.topics_deleted.is_empty() {
-            for hosted in self.share_states.all() {
-                hosted.tell(&[StateNews::TopicsDeleted], out);
-            }
-        }
     }
 }
 

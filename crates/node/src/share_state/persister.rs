@@ -71,7 +71,7 @@ impl Persister {
     }
 
     /// Retries waiting operations at once, because the topic was created or one of its leaders has changed.
-    pub(super) fn coordinators_changed(&self, out: &mut Outbox) {
+    pub fn coordinators_changed(&self, out: &mut Outbox) {
         let queue = &mut self.0.lock().queue;
         if !queue.is_empty() {
             queue.reroute();
@@ -119,7 +119,7 @@ impl Persister {
         let (node, now) = (round.node, round.now);
         let timeout_ms = round.view.settings.share_write_timeout_ms;
         let local = self.0.lock().route(&mut round, out);
-        let mut answers = node.share_states.take_answers();
+        let mut answers = node.shares.coordinator.take_answers();
         for (hosted, ticket, request) in local {
             let answer = hosted.ask_as_node(node, ticket, request, now, out);
             answers.extend(answer.map(|answer| (ticket, answer)));
@@ -243,7 +243,7 @@ impl<'a> Round<'a> {
         match topic.and_then(|topic| topic.partition(PartitionIndex(index))?.leader) {
             Some(leader) if leader != self.node.me() => Route::There(leader),
             Some(_) if !self.is_left_behind => {
-                self.node.share_states.hosted(index).map_or(Route::Unknown, Route::Here)
+                self.node.shares.coordinator.hosted(index).map_or(Route::Unknown, Route::Here)
             }
             _ => Route::Unknown,
         }

@@ -78,7 +78,7 @@ impl StateUpkeep {
     pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
         let prunable = std::mem::take(&mut *self.prunable.lock());
         for (partition, before) in prunable {
-            if let Ok(hosted) = node.share_states.hosted(partition) {
+            if let Ok(hosted) = node.shares.coordinator.hosted(partition) {
                 // It fails only if the partition is lost. The next leader prunes it.
                 let _ = hosted.partition().delete_records(Some(before), now, out);
             }
@@ -89,7 +89,7 @@ impl StateUpkeep {
         let measures = is_due(&mut times.measure_ms, MEASURE_EVERY_MS, now);
         drop(times);
         if checkpoints {
-            for hosted in node.share_states.all() {
+            for hosted in node.shares.coordinator.all() {
                 if let Ok(ends) = hosted.partition().ends(hosted.epoch(), now) {
                     hosted.tell(&[StateNews::Checkpoint(ends.log_end.next())], out);
                 }
@@ -102,7 +102,7 @@ impl StateUpkeep {
 
     fn measure(&self, node: &Node, now: Now, out: &mut Outbox) {
         let mut states: BTreeMap<ShareKey, ShareState> = BTreeMap::new();
-        for hosted in node.share_states.all() {
+        for hosted in node.shares.coordinator.all() {
             hosted.with_machine(|machine| {
                 let begun = machine.summaries().into_iter().filter(|(_, state)| state.start.0 >= 0);
                 let room = MEASURED_MAX.saturating_sub(states.len());
@@ -129,9 +129,9 @@ impl Node {
     /// This broker's metrics for the state of share groups.
     #[doc(hidden)]
     pub fn share_state_figures(&self) -> ShareStateFigures {
-        let (writes, failed_writes) = self.persister.writes();
+        let (writes, failed_writes) = self.shares.persister.writes();
         let view = self.view();
-        let measured = self.share_upkeep.lags.lock();
+        let measured = self.shares.maintenance.lags.lock();
         let lags = measured.iter().filter_map(|(key, &(start, lag))| {
             let topic = Arc::clone(&view.image.topic(key.partition.topic)?.name);
             let (group, partition) = (Arc::clone(&key.group), key.partition.partition.0);

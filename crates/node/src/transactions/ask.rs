@@ -49,7 +49,11 @@ pub(super) fn send_each(call: &mut Call<'_>, asked: Vec<(i32, Request)>) -> Opti
         return None;
     }
     let ticket = call.ticket()?;
-    let ask = |(partition, request): (i32, Request)| match call.node.transactions.hosted(partition)
+    let ask = |(partition, request): (i32, Request)| match call
+        .node
+        .transactions
+        .coordinator
+        .hosted(partition)
     {
         Ok(hosted) => hosted.ask(call, ticket, request, None),
         Err(error) => Some(request.refuse(error)),

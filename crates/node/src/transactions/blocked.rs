@@ -71,7 +71,7 @@ impl BlockedPartitions {
             return;
         }
         let mut names = BTreeMap::new();
-        for hosted in node.transactions.all() {
+        for hosted in node.transactions.coordinator.all() {
             hosted.with_machine(|transactions| {
                 let all = transactions.iter().map(|(id, known)| (known.producer.id, id));
                 names.extend(

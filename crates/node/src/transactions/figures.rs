@@ -70,17 +70,17 @@ impl Timer {
 impl Node {
     /// This broker's transaction metrics.
     pub fn transaction_figures(&self, now: Now) -> TransactionFigures {
-        let counters = &self.transaction_counters;
+        let counters = &self.transactions.counters;
         let mut all = TransactionFigures {
             leaderless_markers: counters.leaderless_markers.load(Relaxed),
             commits: counters.commits.read(),
             aborts: counters.aborts.read(),
             verifications: counters.verifications.read(),
             failed_verifications: counters.failed_verifications.load(Relaxed),
-            late_partitions: self.blocked.late_count(),
+            late_partitions: self.transactions.blocked.late_count(),
             ..TransactionFigures::default()
         };
-        for hosted in self.transactions.all() {
+        for hosted in self.transactions.coordinator.all() {
             hosted.with_machine(|transactions| {
                 all.ids += transactions.count();
                 for (_, known) in transactions.open() {

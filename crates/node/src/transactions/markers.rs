@@ -58,8 +58,11 @@ pub(crate) fn write_marker(
             .append_marker(LeaderEpoch::NONE, end, now, out)
             .map_err(|error| code_of(&error));
     }
-    let groups =
-        node.groups.hosted(partition.id().partition.0).or(Err(ErrorCode::NotLeaderOrFollower))?;
+    let groups = node
+        .groups
+        .coordinator
+        .hosted(partition.id().partition.0)
+        .or(Err(ErrorCode::NotLeaderOrFollower))?;
     groups.end_transaction(end, now, out)
 }
 
@@ -174,7 +177,7 @@ impl MarkerQueue {
         jobs.retain(|_, job| round.advance(job));
         let Round { requests, retry_ms: next_ms, .. } = round;
         let leaderless = jobs.values().map(|job| job.leaderless).sum();
-        node.transaction_counters.leaderless_markers.store(leaderless, Ordering::Relaxed);
+        node.transactions.counters.leaderless_markers.store(leaderless, Ordering::Relaxed);
         for (broker, Outgoing { markers, .. }) in requests {
             let request = WriteTxnMarkersRequest { markers, ..Default::default() };
             out.send(OutboundRequest {
@@ -299,7 +302,7 @@ impl Round<'_> {
             self.retry_ms = self.retry_ms.into_iter().chain([job.rests_until_ms]).min();
             return true;
         }
-        let hosted = self.node.transactions.hosted(job.coordinator).ok();
+        let hosted = self.node.transactions.coordinator.hosted(job.coordinator).ok();
         let Some(hosted) = hosted.filter(|hosted| hosted.epoch() == job.coordinator_epoch) else {
             return false;
         };
@@ -333,7 +336,7 @@ impl Round<'_> {
         }
         self.retry_ms = retries.chain(self.retry_ms).min();
         if left.is_empty() {
-            let counters = &self.node.transaction_counters;
+            let counters = &self.node.transactions.counters;
             let timer = if decision.commit { &counters.commits } else { &counters.aborts };
             timer.add(
                 u64::try_from(self.now.wall_ms.saturating_sub(decision.decided_ms)).unwrap_or(0),

@@ -26,19 +26,46 @@ pub(crate) use verification::{
 };
 
 use crate::context::RequestContext;
-use crate::coordinators::{Hosted, Kind, TRANSACTIONS_TOPIC};
-use crate::facts::Fact;
+use crate::coordinators::{Coordinator, Hosted, Kind, TRANSACTIONS_TOPIC};
+use crate::facts::{Fact, Facts};
 use crate::features::TRANSACTION_VERSION;
-use crate::node::Node;
+use crate::node::{Node, View};
 use crate::outbox::{Outbox, Wake};
 use crate::producer_ids::ProducerIds;
 use crate::shell::Due;
 use headwater_transaction::{Event, Protocol, Response, Settings, Transactions, World};
-use headwater_types::ProducerId;
+use headwater_types::{Now, ProducerId};
 use std::sync::Arc;
 
 /// The maximum size of another broker's response.
 const ANSWER_BYTES_MAX: usize = 64 << 20;
+
+/// The transaction coordinator of this broker, and the queues between coordinators and partition leaders.
+pub(crate) struct TransactionSubsystem {
+    pub coordinator: Coordinator<Transactions>,
+    pub verifications: Verifications,
+    pub markers: MarkerQueue,
+    pub blocked: BlockedPartitions,
+    pub counters: TransactionCounters,
+}
+
+impl TransactionSubsystem {
+    pub fn new(events: &Arc<Facts>) -> Self {
+        Self {
+            coordinator: Coordinator::new(Arc::clone(events)),
+            verifications: Verifications::default(),
+            markers: MarkerQueue::default(),
+            blocked: BlockedPartitions::default(),
+            counters: TransactionCounters::default(),
+        }
+    }
+
+    /// Checks the pending markers, and warns of partitions that an open transaction blocks.
+    pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
+        self.markers.review(out);
+        self.blocked.tick(node, view, now, out);
+    }
+}
 
 impl Kind for Transactions {
     const TOPIC: &'static str = TRANSACTIONS_TOPIC;
@@ -63,12 +90,12 @@ impl Kind for Transactions {
                 .transactional_id_expiration_check_interval_ms,
             hold_max_ms: view.settings.add_partitions_to_txn_retry_backoff_max_ms,
         };
-        Arc::new(Broker { settings, producer_ids: Arc::clone(&node.producer_ids) })
+        Arc::new(Broker { settings, producer_ids: Arc::clone(&node.clients.producer_ids) })
     }
 
     fn deliver(node: &Node, from: &Hosted<Self>, event: Event, out: &mut Outbox) {
         match event {
-            Event::WriteMarkers(markers) => node.markers.add(from, markers, out),
+            Event::WriteMarkers(markers) => node.transactions.markers.add(from, markers, out),
             Event::TimedOut { id, timeout_ms } => {
                 node.facts().note(Fact::TransactionTimedOut { id, timeout_ms })
             }

@@ -65,7 +65,7 @@ pub(crate) fn start_verification(
     let Some(ticket) = call.ticket() else { return Verification::Close };
     let until_ms = call.now.monotonic_ms.saturating_add(WAIT_MAX_MS);
     let question = Question { ticket, until_ms, id, producer, protocol, partitions };
-    if !call.node.verifications.queue(broker, question, call.now, call.out) {
+    if !call.node.transactions.verifications.queue(broker, question, call.now, call.out) {
         return Verification::Done(pending.finish(call, Err(ErrorCode::CoordinatorNotAvailable)));
     }
     Verification::Pending(PendingVerification { deadline_ms: Some(until_ms), ..pending })
@@ -124,7 +124,7 @@ impl PendingVerification {
         call: &Call<'_>,
         outcome: Result<Producer, ErrorCode>,
     ) -> Result<(), ErrorCode> {
-        let counters = &call.node.transaction_counters;
+        let counters = &call.node.transactions.counters;
         counters.verifications.add(call.now.monotonic_ms.saturating_sub(self.began_ms));
         counters.failed_verifications.fetch_add(outcome.is_err().into(), Relaxed);
         outcome.map(drop).map_err(told_for)

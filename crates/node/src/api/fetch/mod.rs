@@ -71,7 +71,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: FetchRequest) -> Answer<Fetch
     if named.len() > call.view.image.partition_count() {
         remove_duplicates(&mut named);
     }
-    let plan = call.node.sessions.begin(session, named, &forgotten, now_ms);
+    let plan = call.node.clients.fetch_sessions.begin(session, named, &forgotten, now_ms);
     let plan = match plan {
         Ok(plan) => plan,
         Err(error) => {

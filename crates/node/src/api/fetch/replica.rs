@@ -34,7 +34,7 @@ pub(super) fn handle(call: &mut Call<'_>, request: &FetchRequest) -> Answer<Fetc
     }
     call.exempt_from_time_quota();
     let Some(run) = sender(call, request) else { return refuse_all(call, request, not_a_replica) };
-    let sessions = &call.node.replica_sessions;
+    let sessions = &call.node.replication.sessions;
     let session = match sessions.begin(run, request.session_id, request.session_epoch, call.now) {
         Ok(session) => session,
         Err(error) => {
@@ -193,8 +193,10 @@ impl Fetch {
     fn answer(&mut self, call: &mut Call<'_>) -> FetchResponse {
         let mut queue = self.session.take_news();
         let mut throttled = VecDeque::new();
-        let (throttle, rate) =
-            (&call.node.leader_throttle, call.view.settings.leader_replication_throttled_rate);
+        let (throttle, rate) = (
+            &call.node.replication.leader_throttle,
+            call.view.settings.leader_replication_throttled_rate,
+        );
         let throttled_bytes = throttle.allowance(rate, call.now);
         let mut room = Room { bytes: self.bytes_max, is_empty: true, throttled_bytes };
         while let Some(id) = queue.pop_front() {

@@ -84,7 +84,7 @@ impl ConsumerFetch {
         let must = data.error_code != ErrorCode::None.code()
             || data.diverging_epoch.epoch >= 0
             || data.preferred_read_replica >= 0;
-        call.node.sessions.note(id, key, said, has_records, must) || always
+        call.node.clients.fetch_sessions.note(id, key, said, has_records, must) || always
     }
 }
 

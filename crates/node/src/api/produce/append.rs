@@ -142,7 +142,7 @@ fn append_in_sequence(
         return append_batch(call, produce, bounds, topic, data);
     };
     let id = TopicPartition { topic: topic.id, partition: PartitionIndex(data.index) };
-    let refusals = &call.node.refused_batches;
+    let refusals = &call.node.clients.refused_batches;
     let overtakes = refusals.follows_first(id, &batch)
         && call.view.partitions.get(&id).is_some_and(|one| one.lacks_producer(batch.producer_id));
     let outcome = match overtakes {

@@ -70,7 +70,7 @@ fn finish(call: &Call<'_>, produce: &mut Produce, result: Result<(), ErrorCode>)
         unconfirmed.for_each(|proof| *proof = Err(error_for_producer(error, call.api_version)));
     }
     // The ACLs may have changed while the coordinator was asked.
-    if call.node.rights.has_acls() {
+    if call.node.security.authorization.has_acls() {
         produce.checks.request_error = transactional_producer(call, &produce.request).err();
     }
 }

@@ -1,0 +1,30 @@
+//! Logins, authorization and the expiry of delegation tokens.
+//!
+//! Users, ACLs and tokens are in the metadata image. This module reads them, and touches no partition.
+
+use crate::authorizer::Authorizer;
+use crate::node::{Node, View};
+use crate::outbox::Outbox;
+use crate::rights::Rights;
+use crate::token_expiry::TokenExpiry;
+use headwater_metadata::config::ServerConfig;
+use headwater_types::Now;
+use std::sync::Arc;
+
+/// The security state that all connections share.
+pub(crate) struct SecuritySubsystem {
+    pub authorization: Arc<Rights>,
+    token_expiry: TokenExpiry,
+}
+
+impl SecuritySubsystem {
+    pub fn new(server: &ServerConfig, authorizer: Arc<dyn Authorizer>) -> Self {
+        let authorization = Arc::new(Rights::new(server, authorizer));
+        Self { authorization, token_expiry: TokenExpiry::default() }
+    }
+
+    /// Asks the controller to remove expired delegation tokens.
+    pub fn tick(&self, node: &Node, view: &View, now: Now, out: &mut Outbox) {
+        self.token_expiry.tick(node.server(), view, now, out);
+    }
+}

@@ -1,0 +1,61 @@
+//! The log directories and their background work: syncs, replica moves, compaction, scrubbing and tiered storage.
+//!
+//! It reaches an open log through its [`Partition`](crate::Partition), and sends no request to another broker.
+
+use crate::chores::Chores;
+use crate::cleaning::Cleaners;
+use crate::facts::Facts;
+use crate::moves::Moves;
+use crate::node::View;
+use crate::outbox::Outbox;
+use crate::partition::UnreadCache;
+use crate::placement::Folders;
+use crate::remote_tier::TierSlot;
+use crate::scrubbing::Scrubber;
+use crate::unsynced::UnsyncedTopics;
+use headwater_metadata::config::BrokerConfig;
+use headwater_types::Now;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+
+/// The storage state that spans partitions.
+pub(crate) struct StorageSubsystem {
+    pub log_dirs: Folders,
+    pub moves: Arc<Moves>,
+    pub maintenance: Chores,
+    pub tier: Arc<TierSlot>,
+    pub unsynced: UnsyncedTopics,
+    pub scrubber: Arc<Scrubber>,
+    pub unread_cache: Arc<UnreadCache>,
+    pub cleaners: Arc<Cleaners>,
+    /// The wall clock time of the last tick or retention pass.
+    pub wall_ms: AtomicI64,
+}
+
+impl StorageSubsystem {
+    pub fn new(log_dirs: Folders, settings: &BrokerConfig, seed: u64, events: &Arc<Facts>) -> Self {
+        Self {
+            unsynced: UnsyncedTopics::new(log_dirs.all()),
+            log_dirs,
+            moves: Arc::new(Moves::new(seed, Arc::clone(events))),
+            maintenance: Chores::default(),
+            tier: Arc::new(TierSlot::new(settings.remote_task_interval_ms)),
+            scrubber: Arc::default(),
+            unread_cache: Arc::default(),
+            cleaners: Arc::new(Cleaners::new(seed, Arc::clone(events))),
+            wall_ms: AtomicI64::new(0),
+        }
+    }
+
+    /// Records the time, and continues the throttled replica moves.
+    pub fn tick(&self, view: &View, now: Now, out: &mut Outbox) {
+        self.wall_ms.store(now.wall_ms, Ordering::Relaxed);
+        self.moves.tick(view.settings.replica_alter_log_dirs_bytes_per_second, now, out);
+    }
+
+    /// Starts the scrubbing and the compaction that are due.
+    pub fn start_background_tasks(&self, view: &Arc<View>, now: Now, out: &mut Outbox) {
+        self.scrubber.tick(view, now, out);
+        self.cleaners.tick(view, now, out);
+    }
+}
