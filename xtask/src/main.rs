@@ -1,18 +1,13 @@
 //! Chores of the project: `cargo xtask <chore>`; without one, the list.
 //!
-//! A chore is a module with one `run`. Chores start other programs and wait for them; they are
-//! the only code here that may print, and they never end up in a library.
+//! A chore is a module with one `run`. The chaos runs (`crates/tests/chaos`) and the benchmarks (`benches/broker`) are
+//! programs of their own, which this one builds and starts.
 
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "chores talk to a person")]
 
 mod api;
-mod arguments;
-mod bench;
-mod brokers;
-mod chaos;
 mod codegen;
 mod codegen_grpc;
-mod commands;
 mod crash;
 mod dist;
 mod explore;
@@ -28,11 +23,12 @@ mod released_tests;
 mod simulate;
 mod steps;
 mod tidy;
-mod verify;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use arguments::Arguments;
-use std::process::ExitCode;
+use headwater_harness::{arguments, brokers, commands, verify};
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
 
 const HELP: &str = "\
 cargo xtask CHORE [OPTIONS]
@@ -60,14 +56,7 @@ cargo xtask CHORE [OPTIONS]
 ";
 
 fn main() -> ExitCode {
-    let mut arguments = Arguments::from_environment();
-    match run(&mut arguments) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("xtask: {error:#}");
-            ExitCode::FAILURE
-        }
-    }
+    headwater_harness::run(run)
 }
 
 fn run(arguments: &mut Arguments) -> Result<()> {
@@ -90,8 +79,8 @@ fn run(arguments: &mut Arguments) -> Result<()> {
             gate::run_own()
         }
         "api" => api::run(arguments),
-        "bench" => bench::run(arguments),
-        "chaos" => chaos::run(arguments),
+        "bench" | "instructions" => delegate("headwater-broker-bench", &[&chore], arguments),
+        "chaos" => delegate("headwater-chaos", &[], arguments),
         "crash" => crash::run(arguments),
         "dist" => dist::run(arguments),
         "explore" => explore::run(arguments),
@@ -99,7 +88,6 @@ fn run(arguments: &mut Arguments) -> Result<()> {
         "fuzz" => fuzz::run(arguments),
         "gate" => gate::run(arguments),
         "ignored-tests" => gate::ignored::run(arguments),
-        "instructions" => bench::instructions::run(arguments),
         "interop" => interop::run(arguments),
         "old-data" => old_data::run(arguments),
         "packages" => packages::run(arguments),
@@ -112,6 +100,17 @@ fn run(arguments: &mut Arguments) -> Result<()> {
         }
         other => anyhow::bail!("no chore `{other}`\n\n{HELP}"),
     }
+}
+
+/// Builds a program of the workspace, and replaces this process with it.
+fn delegate(program: &str, first: &[&str], rest: &mut Arguments) -> Result<()> {
+    // These options give its dependencies the features that they have in the tests, so cargo builds them only once.
+    let mut build =
+        commands::cargo(&["build", "--locked", "--workspace", "--features=shared-build"])?;
+    commands::output(build.args(["--quiet", "--bin", program]))?;
+    let mut command = Command::new(commands::target_folder()?.join("debug").join(program));
+    let error = command.args(first).args(std::iter::from_fn(|| rest.next_word())).exec();
+    Err(error).with_context(|| format!("starting {program}"))
 }
 
 /// Everything that is generated and committed.

@@ -75,8 +75,8 @@ impl Workspace {
 
     pub fn new(metadata: &Value, files: BTreeMap<String, String>) -> Result<Self> {
         let mut packages = packages::own(metadata, &commands::root()?)?;
-        // Every step runs through it, so its files count for all.
-        packages.retain(|package| package.name != "xtask");
+        // Every step runs through these, so their files count for all.
+        packages.retain(|package| !["xtask", "headwater-harness"].contains(&&*package.name));
         Ok(Self { packages, files })
     }
 

@@ -127,7 +127,13 @@ pub fn own() -> Result<Vec<Check>> {
     let mut clippy = cargo(&["clippy", "--workspace", "--all-targets", "--all-features"])?;
     clippy.args(["--locked", "--keep-going", "--", "-D", "warnings"]);
     // Whether each library's package is complete; the other steps build what it holds.
-    let packages = ["package", "--workspace", "--no-verify", "--allow-dirty", "--quiet"];
+    let mut packages =
+        cargo(&["package", "--workspace", "--no-verify", "--allow-dirty", "--quiet"])?;
+    packages.args([
+        "--exclude=xtask",
+        "--exclude=headwater-chaos",
+        "--exclude=headwater-broker-bench",
+    ]);
     let mut tests = cargo(&["test", "--workspace", "--locked", "--no-fail-fast"])?;
     tests.env("PROPTEST_RNG_SEED", PROPERTY_SEED);
     let programs = ["--bin", "headwater-broker", "--test", "crash"];
@@ -141,7 +147,7 @@ pub fn own() -> Result<Vec<Check>> {
         Check::new("test build", Lane::Tests, FAST, chore(&["ignored-tests", "--build-only"])?),
         Check::new("tests", Lane::Tests, &["test build"], tests),
         Check::new("optimised build", Lane::Clients, &["demo build"], optimised_build(&programs)?),
-        cores("packages", &["test build"], cargo(&packages)?),
+        cores("packages", &["test build"], packages),
         cores("clippy", FAST, clippy),
         cores("docs and released API", FAST, chore(&["api"])?),
         cores("features", FAST, chore(&["features"])?),
@@ -236,11 +242,17 @@ pub fn foreign() -> Result<Vec<Check>> {
             _ => check,
         });
     }
-    let chaos = chore(&["chaos", "--single", "--rounds", "10", "--seed", "1"])?;
+    // `cargo xtask` would wait for cargo's lock to build these two programs, and "test build" has built them.
+    let mut chaos = Command::new(built.join("debug/headwater-chaos"));
+    chaos.args(["--single", "--rounds", "10", "--seed", "1"]).current_dir(&root);
+    let mut instructions = Command::new(built.join("debug/headwater-broker-bench"));
+    instructions.arg("instructions").current_dir(&root);
     checks.push(
-        with_clients("chaos", chaos).reads(&[Tested(ignored::FOREIGN_CLIENTS), Built("history")]),
+        with_clients("chaos", chaos).reads(&[Tested(ignored::FOREIGN_CLIENTS), Built("chaos")]),
     );
-    checks.push(on_broker("instructions", chore(&["instructions"])?).reads(&[Built("server")]));
+    checks.push(
+        on_broker("instructions", instructions).reads(&[Built("server"), Built("broker-bench")]),
+    );
     for check in &mut checks {
         check.step.command.envs([SHORT_LIVED_JAVA]);
     }
@@ -285,6 +297,8 @@ mod tests {
         assert_eq!(costly("docs/getting-started/tutorial.md"), ["tutorial"]);
         assert_eq!(costly("docs/getting-started/demo.md"), ["tutorial"]);
         assert_eq!(costly("crates/log/tests/crash/main.rs"), ["crash"]);
+        assert_eq!(costly("crates/tests/chaos/src/main.rs"), ["chaos"]);
+        assert_eq!(costly("benches/broker/src/main.rs"), ["instructions"]);
         assert_eq!(
             costly("crates/connectors/s3-sink/src/ledger.rs"),
             [
@@ -311,6 +325,7 @@ mod tests {
             "crates/new/x",
             "Cargo.lock",
             "crates/rest/Cargo.toml",
+            "crates/tests/harness/src/brokers.rs",
             "xtask/tools/servers",
         ];
         for path in everywhere {

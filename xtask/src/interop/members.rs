@@ -24,11 +24,7 @@ pub fn tell(command: &mut Command, plan: &Plan) -> Result<()> {
     commands::run(go.current_dir(commands::root()?.join("xtask/interop/members/franz_go")))?;
     let rdkafka = match &plan.clients {
         Some(directory) => directory.join("group_member"),
-        None => {
-            let words = ["build", "--locked", "--workspace", "--example", "group_member"];
-            commands::run(commands::cargo(&words)?.arg(commands::FOREIGN_CLIENTS))?;
-            commands::target_folder()?.join("debug/examples/group_member")
-        }
+        None => commands::build_clients(["group_member"])?.join("group_member"),
     };
     command.env("FRANZ_GO_MEMBER", franz_go).env("RDKAFKA_MEMBER", rdkafka);
     if let Some(home) = kafka_home(plan) {

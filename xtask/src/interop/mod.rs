@@ -13,8 +13,9 @@ mod share_groups;
 
 use crate::arguments::Arguments;
 use crate::brokers::{self, Broker, Kind};
-use crate::{commands, steps, verify};
+use crate::{commands, verify};
 use anyhow::{Context, Result, bail};
+use headwater_harness::ports::{LANE_PORTS, default_port};
 use outcome::{Counts, Line};
 use rounds::{Program, Round};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -46,11 +47,6 @@ cargo xtask interop [OPTIONS]
 
 /// Rounds that run side by side, each on a broker of its own: they mostly wait for timers.
 const LANES: u16 = 2;
-
-const FIRST_PORT: u16 = 19_800;
-
-/// Ports of one lane.
-const LANE_PORTS: u16 = 300;
 
 /// The tool that runs librdkafka's tests.
 const LIBRDKAFKA_SUITE: &str = "librdkafka-suite";
@@ -144,11 +140,6 @@ pub fn run(arguments: &mut Arguments) -> Result<()> {
     let plan =
         Plan { bootstrap, kind, cli, platform, clients, port, verbose, fire_s, state, suites };
     play(&plan, &chosen)
-}
-
-/// The first port to try. Steps that the gate runs side by side get different ports.
-pub fn default_port() -> u16 {
-    FIRST_PORT.saturating_add(steps::worker().saturating_mul(LANE_PORTS))
 }
 
 /// The rounds of the gate, the longest first.

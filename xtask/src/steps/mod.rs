@@ -8,15 +8,13 @@
 mod usage;
 
 use anyhow::{Context, Result, bail};
+use headwater_harness::ports::WORKER_VARIABLE;
 use parking_lot::{Condvar, Mutex};
 use std::fs::File;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-
-/// Tells a step which worker of its lane runs it.
-const WORKER_VARIABLE: &str = "XTASK_WORKER";
 
 /// A program that must end well.
 pub struct Step {
@@ -66,11 +64,6 @@ impl Lane {
     fn workers(self) -> u16 {
         if self == Self::Clients { 2 } else { 1 }
     }
-}
-
-/// The number of the worker that runs this process as a step, or 0.
-pub fn worker() -> u16 {
-    std::env::var(WORKER_VARIABLE).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 
 /// How a step ended.

@@ -292,7 +292,9 @@ const EDGES: &[(&str, &[&str])] = &[
         ],
     ),
     // It judges what other people's clients were told by a real broker.
-    ("xtask", &["history", "types"]),
+    ("headwater-chaos", &["harness", "history", "types"]),
+    ("headwater-broker-bench", &["harness", "types"]),
+    ("xtask", &["harness"]),
 ];
 
 /// Crates whose time, chance and wakefulness come from outside: what they list in `Cargo.toml`
