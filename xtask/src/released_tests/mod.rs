@@ -7,6 +7,7 @@
 mod build;
 mod differences;
 mod program;
+mod replacement;
 #[cfg(test)]
 mod tests;
 
@@ -65,6 +66,9 @@ impl Workspace {
         std::fs::create_dir_all(&logs)?;
         let tree = tempfile::tempdir_in(logs.canonicalize()?)?;
         let released = self.unpack(&expected.commit, tree.path())?;
+        for replacement in &expected.replacements {
+            replacement.apply(tree.path()).context(LIST)?;
+        }
         let selected = packages::select(&released, names)?;
         let build = Build::run(self)?;
 

@@ -98,3 +98,23 @@ fn each_difference_stands_once_with_a_kind_and_a_reason() {
     assert_fails(Differences::parse(&good.replace("why", " ")), &["`reason` is missing"]);
     assert_fails(Differences::parse(&list(&[("a", "b"); 2])), &["listed twice"]);
 }
+
+#[test]
+fn replacements_apply_in_order_and_each_must_match() {
+    let test = r#"#[test] fn a() {
+        assert_eq!(toy::gone() + toy::gone(), 4);
+        assert_eq!(include_str!("fixture").len(), 4);
+    }"#;
+    let (_directory, workspace) =
+        repository(&[("tests/a/main.rs", test), ("tests/a/fixture", "gone")]);
+    let good = "commit = 'HEAD'
+        replacement = [
+            { path = 'tests', from = 'gone', to = 'new_code', reason = 'why' },
+            { path = 'tests/a/main.rs', from = 'new_', to = '', reason = 'why' },
+        ]";
+    let check = |list: &str| workspace.check(&Differences::parse(list)?, &[], PROGRAM_LIMIT);
+    check(good).unwrap();
+    assert_fails(check(&good.replace("gone", "absent")), &["tests: stale replacement"]);
+    assert_fails(check(&good.replace("why", " ")), &["`reason` is missing"]);
+    assert_fails(check(&good.replace("'tests'", "'../tests'")), &["inside the release"]);
+}
