@@ -13,6 +13,7 @@ use headwater_metadata::command::Command;
 use headwater_metadata::command::CommandError;
 use headwater_metadata::decide::check_nodes_support;
 use headwater_metadata::extension::Extension;
+use headwater_metadata::internal::OpenCommand;
 use headwater_protocol::header::encode_response;
 use headwater_protocol::wire::{DecodeError, Reader, Writer};
 use headwater_protocol::wire::{RecordsPart, Str};
@@ -130,6 +131,11 @@ impl<'a> Call<'a> {
 
     /// Sends a command to the controller. This request is resumed with the reply.
     pub fn command(&mut self, command: Command) {
+        let command = OpenCommand::from(command);
+        debug_assert!(
+            matches!(command, OpenCommand::Plain(_)),
+            "`Call::extension` checks the level"
+        );
         let reply_to = self.ticket();
         self.out.submit(command, reply_to);
     }
