@@ -15,6 +15,7 @@ use headwater_metadata::version;
 libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let _ = format!("SCRAM-SHA-256=[{}]", String::from_utf8_lossy(data)).parse::<FirstUser>();
     let _ = describe_if_secret(data);
+    let _ = Command::decode(data).map(OpenCommand::from);
     let Ok(command @ OpenCommand::Extension(_)) = OpenCommand::decode(data) else { return };
     let features = vec![(version::FEATURE.to_owned(), version::SECURITY)];
     let start = Command::InitializeCluster(InitializeCluster { cluster_id: "c".into(), features });
