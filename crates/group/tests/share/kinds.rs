@@ -94,6 +94,7 @@ fn an_empty_share_group_is_not_replaced_by_another_kind_of_group() {
         panic!("another API")
     };
     assert_eq!(code(answer.error_code), not_found);
+    assert_eq!(answer.error_message.as_deref(), Some("Group g is not a consumer group."));
     let request =
         ConsumerGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
     let Response::ConsumerGroupDescribe(answer) = it.ask(Api::ConsumerGroupDescribe(request))
@@ -114,6 +115,21 @@ fn an_empty_share_group_is_not_replaced_by_another_kind_of_group() {
     it.producer = Some(ProducerId(1));
     assert_eq!(it.ask(committing("g")), committing("g").refuse(not_found));
     assert_eq!(it.log.len(), written);
+}
+
+#[test]
+fn describing_a_share_group_as_a_streams_group_reports_a_disabled_protocol() {
+    let mut it = Coordinator::new();
+    it.join("a", &["t"]);
+    it.cluster.streams.is_enabled = false;
+    let request = StreamsGroupDescribeRequest { group_ids: vec!["g".into()], ..Default::default() };
+    let Response::StreamsGroupDescribe(response) = it.ask(Api::StreamsGroupDescribe(request))
+    else {
+        panic!("another API")
+    };
+    assert_eq!(code(response.groups[0].error_code), ErrorCode::UnsupportedVersion);
+    let message = response.groups[0].error_message.as_deref();
+    assert_eq!(message, Some("group.coordinator.rebalance.protocols has no `streams`"));
 }
 
 #[test]
